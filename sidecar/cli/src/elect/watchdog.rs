@@ -46,7 +46,7 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     let main = Pid::from_child(&main);
 
     // From here on, an error must end the program before it ends this process.
-    if let Err(error) = guard(wrapper, main, deadline) {
+    if let Err(error) = guard(wrapper, main, deadline, args.scheduling.filter.is_some()) {
         log(&format!("killing the program: {error}"));
     }
     // Under a CPU limit, this one call frees the time for the search.
@@ -65,10 +65,15 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
 }
 
 /// Returns when the program must be killed.
-fn guard(mut wrapper: UnixStream, main: Pid, mut deadline: Duration) -> io::Result<()> {
+fn guard(mut wrapper: UnixStream, main: Pid, mut deadline: Duration, is_filtered: bool) -> io::Result<()> {
     let reports = wrapper.try_clone();
     let announced = wrapper.write_all(format!("{main}\n").as_bytes());
-    std::thread::Builder::new().spawn(move || reap(main, reports.ok()))?;
+    std::thread::Builder::new().spawn(move || {
+        if is_filtered {
+            outrigger_capture::follow_shells(main.as_raw_pid());
+        }
+        reap(main, reports.ok());
+    })?;
     announced?;
     loop {
         wrapper
@@ -98,6 +103,8 @@ fn reap(main: Pid, mut wrapper: Option<UnixStream>) {
     let mut code = u8::MAX;
     loop {
         match rustix::process::wait(WaitOptions::empty()) {
+            Ok(Some((pid, status))) if outrigger_capture::resume_shell(pid.as_raw_pid(), status.as_raw()) => {
+            }
             Ok(Some((pid, status))) if pid == main => {
                 code = processes::exit_code(status);
                 // If the wrapper has died, the other thread notices it.

@@ -8,7 +8,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::sync::mpsc;
 
-use outrigger_seccomp::Listener;
+use outrigger_seccomp::{Installed, Listener};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags,
@@ -21,9 +21,12 @@ use crate::error::FilterError;
 /// # Errors
 /// If there can be no filter here.
 pub fn check_filter() -> Result<bool, FilterError> {
-    let thread = std::thread::Builder::new().spawn(outrigger_seccomp::install).map_err(FilterError)?;
-    let installed = thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
-    Ok(installed.map_err(FilterError)?.has_no_new_privs)
+    Ok(try_filter().map_err(FilterError)?.has_no_new_privs)
+}
+
+pub(crate) fn try_filter() -> io::Result<Installed> {
+    let thread = std::thread::Builder::new().spawn(outrigger_seccomp::install)?;
+    thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
 }
 
 /// Filters the calling thread, which is about to execute the program. `name` is that of the wrapper's [`Handover`].

@@ -14,11 +14,14 @@ mod mutant;
 mod namespace;
 mod place;
 mod scope;
+mod shells;
 mod sockets;
 mod spool;
 pub mod sqlite;
 mod staging;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod threads;
 mod watcher;
 
@@ -28,5 +31,6 @@ pub use error::{CaptureError, DirectoryError, FilterError};
 pub use filter::{Handover, check_filter, enter_filter};
 pub use monitor::{Monitor, Program, Relayed, Waiter};
 pub use mutant::is_planted;
+pub use shells::{follow_shells, resume_shell};
 pub use spool::FileSpool;
 pub use staging::Staging;

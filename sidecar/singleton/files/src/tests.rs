@@ -312,21 +312,6 @@ fn format_2_opens() {
 }
 
 #[test]
-fn zz_record() {
-    let mut run = Run::open(fixture(include_str!("legacy/format-1.txt")));
-    let file = run.tree.new_file();
-    run.write(file, 0, &[vec![1; 2 * CHUNK], vec![2; 9]].concat());
-    run.store();
-    run.write(file, CHUNK, &[0; CHUNK]);
-    run.write(file, 2 * CHUNK + 9, b"tail");
-    run.tree.remove(1);
-    run.store();
-    let text: String =
-        run.keyspace.iter().map(|(key, value)| format!("{key} {}\n", HEXLOWER.encode(value))).collect();
-    std::fs::write("/tmp/format-2.txt", text).unwrap();
-}
-
-#[test]
 fn no_stored_name_leads_out_of_the_directory() {
     let entry = |file: u64, kind: Kind, parent: u64, name: &str| {
         (

@@ -24,6 +24,8 @@ pub struct Installed {
     pub listener: OwnedFd,
     /// The thread lacks `CAP_SYS_ADMIN`, so `no_new_privs` had to be set. It disables setuid programs and file capabilities.
     pub has_no_new_privs: bool,
+    /// No signal can fail a reported call.
+    pub restarts_calls: bool,
 }
 
 /// Filters the calling thread, and all that it starts or executes from now on. Its writes block until a listener responds.
@@ -31,9 +33,9 @@ pub struct Installed {
 /// # Errors
 /// If the kernel has no listeners, or the thread is under one already.
 pub fn install() -> io::Result<Installed> {
-    match load_with_best_flags() {
+    match load_with_best_flags(false) {
         Err(error) if error.raw_os_error() == Some(libc::EACCES) => {}
-        loaded => return loaded.map(|listener| Installed { listener, has_no_new_privs: false }),
+        loaded => return loaded,
     }
     // SAFETY: This option takes only integers.
     if unsafe {
@@ -42,19 +44,23 @@ pub fn install() -> io::Result<Installed> {
     {
         return Err(io::Error::last_os_error());
     }
-    load_with_best_flags().map(|listener| Installed { listener, has_no_new_privs: true })
+    load_with_best_flags(true)
 }
 
 /// A kernel rejects flags that it does not know. `WAIT_KILLABLE_RECV` is of Linux 5.19, and keeps signals from failing a held call.
-fn load_with_best_flags() -> io::Result<OwnedFd> {
+fn load_with_best_flags(has_no_new_privs: bool) -> io::Result<Installed> {
     let killable = libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV;
+    let with = |flags: c_ulong| {
+        let restarts_calls = flags & RESTART_BEFORE_RECV != 0;
+        load(flags).map(|listener| Installed { listener, has_no_new_privs, restarts_calls })
+    };
     for flags in [killable | RESTART_BEFORE_RECV, killable] {
-        match load(flags) {
+        match with(flags) {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
             loaded => return loaded,
         }
     }
-    load(0)
+    with(0)
 }
 
 fn load(flags: c_ulong) -> io::Result<OwnedFd> {

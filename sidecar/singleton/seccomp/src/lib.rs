@@ -6,7 +6,9 @@
 mod call;
 mod filter;
 mod listener;
+mod tracee;
 
 pub use call::{Call, Length, Position};
 pub use filter::{Installed, install};
 pub use listener::{Listener, Notification, Response};
+pub use tracee::{Stop, Tracee};

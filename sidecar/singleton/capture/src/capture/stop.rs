@@ -13,7 +13,8 @@ impl Stopped {
     pub(super) fn new(program: Option<Program>) -> Self {
         let processes = program.map(|program| program()).unwrap_or_default();
         // One that somebody else has stopped must stay so.
-        let running = processes.into_iter().filter(|process| Thread(*process).state() != b'T');
+        let running =
+            processes.into_iter().filter(|process| !matches!(Thread(*process).state(), b'T' | b't'));
         let pids = running.filter_map(|process| Pid::from_raw(process.cast_signed()));
         Self(pids.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()).collect())
     }

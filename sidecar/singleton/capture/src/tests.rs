@@ -1,0 +1,77 @@
+//! The capture without a filter, so every writer is one from outside. tests/files/calls_model.py has it with one.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use outrigger_files::{Cut, Keys};
+use outrigger_settings::files::Ignore;
+
+use super::*;
+
+fn follow(root: &Path) -> Capture {
+    let mut capture = Capture::of_source(root, Ignore::default(), root).unwrap();
+    store(&mut capture);
+    capture
+}
+
+/// Returns how many bytes were staged.
+fn store(capture: &mut Capture) -> u64 {
+    let (staged, mut cut) = (capture.tree.staged_bytes(), Cut::at(0));
+    while cut.next(&mut capture.tree, &Keys::of("job"), &capture.spool).unwrap().is_some() {}
+    capture.stored();
+    staged
+}
+
+#[test]
+fn the_audit_finds_and_stores_a_change_that_had_no_event() {
+    let (root, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    for name in ["hidden", "same"] {
+        fs::write(root.path().join(name), vec![1; 5 << 20]).unwrap();
+    }
+    let mut capture = follow(root.path());
+    fs::hard_link(root.path().join("hidden"), elsewhere.path().join("link")).unwrap();
+    File::options()
+        .write(true)
+        .open(elsewhere.path().join("link"))
+        .unwrap()
+        .write_all_at(&[2], 9 << 19)
+        .unwrap();
+    capture.take(u64::MAX, false).unwrap();
+    assert!(!capture.tree.has_changes());
+    capture.begin_audit();
+    while capture.is_auditing() {
+        capture.take(u64::MAX, true).unwrap();
+    }
+    assert!(capture.tree.has_changes());
+    assert_eq!(capture.findings(9).unreported, [Path::new("hidden")]);
+}
+
+#[test]
+fn renaming_a_directory_stages_one_entry_however_much_it_has() {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir_all(root.path().join("a/b")).unwrap();
+    for number in 0..300 {
+        fs::write(root.path().join(format!("a/b/{number}")), "x").unwrap();
+    }
+    let mut capture = follow(root.path());
+    fs::create_dir(root.path().join("new")).unwrap();
+    fs::rename(root.path().join("a"), root.path().join("new/a")).unwrap();
+    capture.take(u64::MAX, false).unwrap();
+    assert!(store(&mut capture) < 500);
+    assert!(capture.paths().contains(&"new/a/b/299".into()) && capture.paths().len() == 303);
+}
+
+#[test]
+fn only_the_index_beside_a_wal_is_left_out() {
+    let root = tempfile::tempdir().unwrap();
+    let index = 3_007_000_u32.to_ne_bytes();
+    for (name, content) in
+        [("a-wal", &b""[..]), ("a-shm", &index), ("b-shm", &index), ("c-wal", b""), ("c-shm", b"a note")]
+    {
+        fs::write(root.path().join(name), content).unwrap();
+    }
+    let mut paths = follow(root.path()).paths();
+    paths.sort();
+    assert_eq!(paths, ["a-wal", "b-shm", "c-shm", "c-wal"].map(Path::new));
+}
