@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from files_driver import Lost, run_control, run_faults
-from files_programs import PROGRAMS, PocketBase
+from files_driver import Lost, call, patiently, run_control, run_faults
+from files_programs import PROGRAMS, PocketBase, PostgreSQL
 from processes import run, until
 from singleton_files import INNER, OUTER, Hosts, kine
 
@@ -45,6 +45,21 @@ def test_without_the_filter_clients_of_the_gate_lose_nothing(site):
 def test_without_the_filter_clients_that_bypass_the_gate_lose_writes(site):
     with pytest.raises(Lost):
         run_faults(site, PocketBase(site), ["kill-host", "partition"] * 3, SEED, [INNER], ["--gate-only"])
+
+
+def test_postgresql_does_not_find_a_thread_of_the_wrapper_under_the_process_id_in_its_lock_file(site):
+    """PostgreSQL refuses to start if that ID exists and is not its own. A probe or a `kubectl exec` shifts a container's IDs, as `true` does here."""
+    program = PostgreSQL(site)
+    (host,) = Hosts(site, program.command, "--ttl=4", size=1, container=program.container).all
+
+    def query():
+        assert host.wrapper.is_running(), host.wrapper.log()[-1000:]
+        return call(program, lambda client: client.call("SELECT 1"), host.ip, OUTER)
+
+    for shift in 1, 0, 3, 0, 5:
+        host.start(["sh", "-c", "/bin/true; " * shift + 'exec "$@"', "shift"])
+        assert patiently("PostgreSQL to answer", query) == [["1"]]
+        host.kill()
 
 
 def test_the_history_of_kines_clients_is_linearizable_through_random_faults(site):
