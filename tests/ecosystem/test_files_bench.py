@@ -18,9 +18,9 @@ from pathlib import Path
 import pytest
 from backup_store import Store
 from processes import run, until
+from puppets import Client, puppet
 from servers import OUTRIGGER
 from singleton_files import INNER, NOTES, OUTER, Hosts, create_note, pocketbase, program
-from test_files import Client, puppet
 
 pytestmark = pytest.mark.benchmark
 ROUNDS = int(os.environ.get("ROUNDS", "5"))

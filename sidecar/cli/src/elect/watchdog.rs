@@ -11,6 +11,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::os::unix::process::CommandExt as _;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -20,6 +21,9 @@ use rustix::process::{Pid, Signal, WaitOptions};
 use super::{TICK, log, now, processes, signals};
 use crate::args::elect::WatchdogArgs;
 use crate::wrapper_log;
+
+/// See [`skip_low_ids`].
+const FIRST_PROGRAM_ID: i32 = 100;
 
 pub(super) fn run(args: &WatchdogArgs) -> ! {
     let Err(error) = start_and_guard(args);
@@ -42,11 +46,15 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     let mut wrapper = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&args.socket)?)?;
     let deadline = read_deadline(&mut wrapper).context("outrigger elect has died")?;
     ensure!(now() < deadline, "the leadership has ended before the program could start");
+    let (started, main) = mpsc::channel();
+    let (reports, is_filtered) = (wrapper.try_clone().ok(), args.scheduling.filter.is_some());
+    std::thread::Builder::new().spawn(move || main.recv().map(|main| reap(main, reports, is_filtered)))?;
+    skip_low_ids();
     let main = processes::child(&args.command, &args.scheduling).process_group(args.group).spawn()?;
     let main = Pid::from_child(&main);
 
     // From here on, an error must end the program before it ends this process.
-    if let Err(error) = guard(wrapper, main, deadline, args.scheduling.filter.is_some()) {
+    if let Err(error) = guard(wrapper, main, deadline, &started) {
         log(&format!("killing the program: {error}"));
     }
     // Under a CPU limit, this one call frees the time for the search.
@@ -64,16 +72,22 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     }
 }
 
-/// Returns when the program must be killed.
-fn guard(mut wrapper: UnixStream, main: Pid, mut deadline: Duration, is_filtered: bool) -> io::Result<()> {
-    let reports = wrapper.try_clone();
+/// A lock file such as PostgreSQL's names the program's ID in its previous container, and the program refuses to start while that ID
+/// exists. In a new container, the threads of the wrapper and of this process have the first IDs, so no program gets one of those.
+fn skip_low_ids() {
+    let next_id = || std::thread::Builder::new().spawn(rustix::thread::gettid).ok()?.join().ok();
+    while next_id().is_some_and(|id| id.as_raw_pid() < FIRST_PROGRAM_ID) {}
+}
+
+/// Returns when the program must be killed. `reaper` starts the thread that waits for the children.
+fn guard(
+    mut wrapper: UnixStream,
+    main: Pid,
+    mut deadline: Duration,
+    reaper: &mpsc::Sender<Pid>,
+) -> io::Result<()> {
     let announced = wrapper.write_all(format!("{main}\n").as_bytes());
-    std::thread::Builder::new().spawn(move || {
-        if is_filtered {
-            outrigger_capture::follow_shells(main.as_raw_pid());
-        }
-        reap(main, reports.ok());
-    })?;
+    reaper.send(main).map_err(io::Error::other)?;
     announced?;
     loop {
         wrapper
@@ -99,7 +113,10 @@ fn read_deadline(wrapper: &mut UnixStream) -> io::Result<Duration> {
 }
 
 /// Reaps children, and ends this process after the last one.
-fn reap(main: Pid, mut wrapper: Option<UnixStream>) {
+fn reap(main: Pid, mut wrapper: Option<UnixStream>, is_filtered: bool) {
+    if is_filtered {
+        outrigger_capture::follow_shells(main.as_raw_pid());
+    }
     let mut code = u8::MAX;
     loop {
         match rustix::process::wait(WaitOptions::empty()) {

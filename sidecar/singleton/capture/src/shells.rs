@@ -12,7 +12,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::filter::try_filter;
 
-const SHELLS: [&str; 8] = ["sh", "ash", "bash", "busybox", "dash", "ksh", "mksh", "zsh"];
+/// The shells, and the programs that commonly stand before one.
+const SHELLS: [&str; 12] =
+    ["sh", "ash", "bash", "busybox", "dash", "ksh", "mksh", "zsh", "env", "dumb-init", "su-exec", "tini"];
 
 /// Traces a child that is about to execute the program, if that is needed and allowed. This thread must then pass every status of `wait`
 /// to [`resume_shell`].
