@@ -103,12 +103,14 @@ pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i
                 "revision {revision} is compacted: take it from a continuous backup, with `outrigger backup extract-files --to-revision {revision}`"
             )))
         }
-        Err(error) => Err(match failed(error) {
-            CliError::Refused { code: tonic::Code::OutOfRange, .. } if revision > 0 => CliError::Usage(
-                format!("--rev {revision} is in the future: `outrigger files status` shows the last change"),
-            ),
-            error => error,
-        }),
+        Err(error) => {
+            let error = failed(error);
+            let is_future =
+                revision > 0 && matches!(error, CliError::Refused { code: tonic::Code::OutOfRange, .. });
+            let remedy =
+                format!("--rev {revision} is in the future: `outrigger files status` shows the last change");
+            Err(if is_future { CliError::Usage(remedy) } else { error })
+        }
     }
 }
 

@@ -407,5 +407,5 @@ fn list(directory: &File) -> io::Result<Vec<Vec<u8>>> {
 /// listing the directory takes.
 fn await_name_changes(directory: &File) {
     let mut buffer = [MaybeUninit::uninit(); 64];
-    drop(RawDir::new(directory, &mut buffer).next());
+    RawDir::new(directory, &mut buffer).next();
 }

@@ -4,7 +4,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{Kind, Loaded, Patch, ROOT};
@@ -105,7 +105,12 @@ impl Staging {
     fn open(&mut self, number: u64) -> io::Result<&File> {
         let file = match self.current.take().filter(|(current, _)| *current == number) {
             Some((_, file)) => file,
-            None => OpenOptions::new().write(true).create(true).truncate(false).open(self.path(number))?,
+            None => OpenOptions::new()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(0o600)
+                .open(self.path(number))?,
         };
         Ok(&self.current.insert((number, file)).1)
     }
