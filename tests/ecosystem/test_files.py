@@ -297,6 +297,14 @@ def test_a_crashed_programs_directory_is_imported_and_comes_back_from_a_backup(s
     assert sqlite3.connect(site.folder / "extracted/a.db").execute("SELECT * FROM t").fetchall() == [(7,)]
 
 
+def test_hard_links_survive_an_archive(start):
+    hosts, host = start()
+    Client(hosts.leader()).do(write("a")).do("os.mkdir('sub'); os.link('a', 'sub/b')")
+    hosts.files("import", "-", "--replace", input=hosts.files("export", "-").stdout)
+    export = hosts.export()
+    assert (export / "a").samefile(export / "sub/b") and (export / "a").read_text() == "x"
+
+
 def test_a_bad_source_or_destination_changes_nothing(start, site):
     hosts, host = start()
     client = Client(hosts.leader()).do(write("a"))

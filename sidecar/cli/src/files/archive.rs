@@ -1,7 +1,9 @@
 //! Tar archives, in which files pass through `kubectl exec`, and the temporary directories for them.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, IsTerminal, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{MAX_BYTES, MAX_COUNT};
@@ -68,7 +70,29 @@ pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &str) -> Result<
 pub(super) fn pack(directory: &Path) -> io::Result<()> {
     let mut archive = tar::Builder::new(io::BufWriter::new(io::stdout().lock()));
     archive.follow_symlinks(false);
-    archive.append_dir_all("", directory)?;
+    archive.append_dir(".", directory)?;
+    let (mut first_names, mut unlisted) = (HashMap::new(), vec![PathBuf::new()]);
+    while let Some(parent) = unlisted.pop() {
+        for child in fs::read_dir(directory.join(&parent))? {
+            let child = child?;
+            let (name, metadata) = (parent.join(child.file_name()), child.metadata()?);
+            // The library would make a copy of each hard link.
+            if let Some(first) = first_names.get(&metadata.ino()) {
+                let mut header = tar::Header::new_gnu();
+                header.set_metadata(&metadata);
+                header.set_entry_type(tar::EntryType::Link);
+                header.set_size(0);
+                archive.append_link(&mut header, &name, first)?;
+                continue;
+            }
+            archive.append_path_with_name(child.path(), &name)?;
+            if metadata.is_dir() {
+                unlisted.push(name);
+            } else if metadata.nlink() > 1 {
+                first_names.insert(metadata.ino(), name);
+            }
+        }
+    }
     io::Write::flush(&mut archive.into_inner()?)
 }
 

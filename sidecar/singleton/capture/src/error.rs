@@ -13,25 +13,28 @@ pub enum CaptureError {
     Changing(PathBuf),
     /// The kernel has no inotify instance or watch left for this user.
     #[error(
-        "{path:?} cannot be watched ({source}): raise the node's fs.inotify.max_user_watches and max_user_instances"
+        "{path:?} cannot be watched ({error}): raise the node's fs.inotify.max_user_watches and max_user_instances"
     )]
     Watch {
         /// The directory.
         path: PathBuf,
         /// The kernel's error.
-        source: io::Error,
+        error: io::Error,
     },
     /// A file cannot be read, or its changes cannot be buffered.
-    #[error("{path:?} cannot be copied ({source}): check its mode and the volume's free space, or ignore it")]
+    #[error("{path:?} cannot be copied ({error}): check its mode and the volume's free space, or ignore it")]
     Io {
         /// The file.
         path: PathBuf,
         /// The kernel's error.
-        source: io::Error,
+        error: io::Error,
     },
+    /// The kernel opens no longer path.
+    #[error("a path below {0:?} is longer than 4,096 bytes: remove or ignore it")]
+    TooDeep(PathBuf),
     /// The program has removed the directory itself.
     #[error(
-        "the directory {0:?} does not exist: create it again, or restart the program to get the stored files"
+        "the directory {0:?} does not exist: move it back, or restart the program to get the stored files; a new directory would replace them"
     )]
     Missing(PathBuf),
     /// The files are too large.
@@ -41,11 +44,17 @@ pub enum CaptureError {
 
 impl CaptureError {
     pub(crate) fn io<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Self {
-        move |source| Self::Io { path: path.to_owned(), source: source.into() }
+        move |error| {
+            let error = error.into();
+            if error.kind() == io::ErrorKind::InvalidFilename {
+                return Self::TooDeep(path.components().take(2).collect());
+            }
+            Self::Io { path: path.to_owned(), error }
+        }
     }
 
     pub(crate) fn watch(path: &Path) -> impl Fn(io::Error) -> Self {
-        move |source| Self::Watch { path: path.to_owned(), source }
+        move |error| Self::Watch { path: path.to_owned(), error }
     }
 }
 
@@ -75,18 +84,18 @@ pub enum DirectoryError {
     #[error("{0:?} is in use by another outrigger elect: give each candidate its own directory")]
     InUse(PathBuf),
     /// A system call has failed.
-    #[error("{path:?} cannot be written ({source}): check its owner, and the volume's free space")]
+    #[error("{path:?} cannot be written ({error}): check its owner, and the volume's free space")]
     Io {
         /// The file or directory.
         path: PathBuf,
         /// The kernel's error.
-        source: io::Error,
+        error: io::Error,
     },
 }
 
 impl DirectoryError {
     pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
-        move |source| Self::Io { path: path.to_owned(), source }
+        move |error| Self::Io { path: path.to_owned(), error }
     }
 }
 

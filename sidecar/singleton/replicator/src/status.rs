@@ -136,7 +136,7 @@ impl Status {
             )
         });
         let mapped = findings.mapped.iter().map(|path| {
-            format!("{path:?} is written through a memory mapping, so it is read in full before each response: turn that off, or ignore it")
+            format!("{path:?} is written through a memory mapping, so it is read in full before each response: turn that off if the program allows it")
         });
         let opaque = findings.opaque.map(|thread| {
             format!(
