@@ -184,7 +184,7 @@ impl Capture {
         let mapped = self.mapped.iter().filter(is_slow).filter_map(|file| self.namespace.names.path(*file));
         let state = self.monitor.lock();
         Findings {
-            outside: state.outside.databases.iter().take(count).cloned().collect(),
+            outside: state.written.databases.iter().take(count).cloned().collect(),
             unreported: self.unreported.iter().take(count).cloned().collect(),
             mapped: mapped.take(count).collect(),
             opaque: state.opaque,
@@ -266,10 +266,12 @@ impl Capture {
         if names.may_be_link {
             self.linked_in.insert(file);
         }
-        let had_calls = changes.calls > 0;
         let doubt = changes.doubt(names);
-        if let Some(node) = self.namespace.node(file).filter(|_| had_calls && doubt == Doubt::All) {
-            self.monitor.lock().watcher.recount(node.inode);
+        if let Some(node) = self.namespace.node(file).filter(|_| doubt == Doubt::All) {
+            // What the program's calls go by may be out of date.
+            let mut state = self.monitor.lock();
+            state.watcher.recount(node.inode);
+            state.written.forget(node.inode);
         }
         self.doubts.entry(file).or_default().merge(doubt);
     }

@@ -21,7 +21,7 @@ use crate::error::CaptureError;
 use crate::filter::Handover;
 use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
-use crate::survey::{self, Outside};
+use crate::survey::{self, Written};
 use crate::threads::inode_of;
 use crate::watcher::Watcher;
 
@@ -59,7 +59,7 @@ enum Mode {
 pub(crate) struct State {
     pub(crate) watcher: Watcher,
     pub(crate) sockets: Sockets,
-    pub(crate) outside: Outside,
+    pub(crate) written: Written,
     /// Files that the program has mapped shared and writable, with the number of surveys that have not found the mapping.
     pub(crate) mapped: HashMap<Inode, u8>,
     pub(crate) program: Option<Program>,
@@ -91,7 +91,7 @@ impl Monitor {
         let state = State {
             watcher: Watcher::new().map_err(CaptureError::watch(&scope.root))?,
             sockets: Sockets::new(),
-            outside: Outside::default(),
+            written: Written::default(),
             mapped: HashMap::new(),
             program: None,
             opaque: None,

@@ -25,30 +25,38 @@ const MAX_WRITTEN: usize = 4096;
 /// A file that is synced this often is taken for a database, whatever its format.
 const DATABASE_SYNCS: u32 = 20;
 
-/// The files that the program writes outside the directory.
+/// The files that the program has written since the last survey.
 #[derive(Debug, Default)]
-pub(crate) struct Outside {
-    /// With its path if it is outside, and how often it was synced.
-    written: HashMap<Inode, (Option<PathBuf>, u32)>,
-    /// The databases among them, as long as they exist.
+pub(crate) struct Written {
+    /// With its path unless it is stored, and how often it was synced.
+    files: HashMap<Inode, (Option<PathBuf>, u32)>,
+    /// The databases outside the directory that it has written, as long as they exist.
     pub(crate) databases: Vec<PathBuf>,
 }
 
-impl Outside {
-    pub(crate) fn knows(&self, inode: Inode) -> bool {
-        self.written.contains_key(&inode) || self.written.len() >= MAX_WRITTEN
+impl Written {
+    pub(crate) fn is_unstored(&self, inode: Inode) -> Option<bool> {
+        self.files.get(&inode).map(|(path, _)| path.is_some())
     }
 
-    pub(crate) fn note_write(&mut self, inode: Inode, path: Option<PathBuf>) {
-        if !self.knows(inode) {
-            self.written.insert(inode, (path, 0));
+    /// Takes the path of a file that is not stored, and returns whether there is one.
+    pub(crate) fn note(&mut self, inode: Inode, path: Option<PathBuf>) -> bool {
+        let is_unstored = path.is_some();
+        if self.files.len() < MAX_WRITTEN {
+            self.files.insert(inode, (path, 0));
         }
+        is_unstored
     }
 
     pub(crate) fn note_sync(&mut self, inode: Inode) {
-        if let Some((_, syncs)) = self.written.get_mut(&inode) {
+        if let Some((_, syncs)) = self.files.get_mut(&inode) {
             *syncs += 1;
         }
+    }
+
+    /// The file has turned out to be stored.
+    pub(crate) fn forget(&mut self, inode: Inode) {
+        self.files.remove(&inode);
     }
 }
 
@@ -120,11 +128,11 @@ fn mapped_files(maps: &[u8]) -> Vec<Inode> {
 
 fn survey_databases(monitor: &Monitor) {
     let (written, mut databases) = {
-        let outside = &mut monitor.lock().outside;
-        (std::mem::take(&mut outside.written), outside.databases.clone())
+        let written = &mut monitor.lock().written;
+        (std::mem::take(&mut written.files), written.databases.clone())
     };
     for (path, syncs) in written.into_values() {
-        let Some(path) = path else { continue };
+        let Some(path) = path.filter(|path| !path.starts_with(&monitor.scope.root)) else { continue };
         let database = sqlite::database_of(&path).unwrap_or(&path);
         let is_database = syncs >= DATABASE_SYNCS || sqlite::is_database(database);
         if is_database && databases.len() < MAX_WRITTEN && !databases.iter().any(|known| known == database) {
@@ -132,7 +140,7 @@ fn survey_databases(monitor: &Monitor) {
         }
     }
     databases.retain(|database| database.exists());
-    monitor.lock().outside.databases = databases;
+    monitor.lock().written.databases = databases;
 }
 
 fn sockets_of(processes: &[u32]) -> HashSet<u64> {

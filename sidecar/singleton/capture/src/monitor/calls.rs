@@ -106,8 +106,12 @@ impl Monitor {
                     Verdict::AfterStore(Response::Continue, ECONNRESET)
                 }
             }
-            Call::Write { .. } | Call::Truncate { .. } if target.is_file() && is_held => Verdict::Hold,
-            Call::Write { .. } | Call::Truncate { .. } if target.is_file() && !state.is_ended => {
+            Call::Write { .. } | Call::Truncate { .. }
+                if target.is_file() && !state.is_ended && self.may_be_stored(state, thread, fd, target) =>
+            {
+                if is_held {
+                    return Verdict::Hold;
+                }
                 self.begin_write(state, notification, fd, target);
                 Verdict::Respond(Response::Continue)
             }
@@ -118,7 +122,7 @@ impl Monitor {
                 Verdict::AfterStore(Response::Succeed, EIO)
             }
             Call::Sync { .. } => {
-                state.outside.note_sync(inode_of(target));
+                state.written.note_sync(inode_of(target));
                 Verdict::Respond(Response::Continue)
             }
             Call::Map { .. }
@@ -134,17 +138,25 @@ impl Monitor {
         }
     }
 
+    /// If this is wrongly false, because the file has been moved since, the write counts as one from outside the filter.
+    fn may_be_stored(&self, state: &mut State, thread: Thread, fd: i32, target: &Metadata) -> bool {
+        let inode = inode_of(target);
+        let is_unstored = state.written.is_unstored(inode).unwrap_or_else(|| {
+            // A file whose name was removed may have another one.
+            let path = thread.path(fd).ok().filter(|path| !self.scope.stores(path, false) && path.exists());
+            state.written.note(inode, path)
+        });
+        !is_unstored || target.nlink() > 1
+    }
+
     fn begin_write(&self, state: &mut State, notification: &Notification, fd: i32, target: &Metadata) {
         let (thread, inode) = (Thread(notification.thread), inode_of(target));
-        let is_large = target.len() >= COUNTED_BYTES;
-        if !state.watcher.is_counted(inode)
-            && (is_large || !state.outside.knows(inode))
+        if target.len() >= COUNTED_BYTES
+            && !state.watcher.is_counted(inode)
             && let Ok(path) = thread.path(fd)
+            && let Some(directory) = path.parent().filter(|directory| directory.starts_with(&self.scope.root))
         {
-            if is_large && let Some(directory) = path.parent().filter(|_| self.scope.stores(&path, false)) {
-                drop(thread.open(fd).and_then(|file| state.watcher.count(inode, &file, directory)));
-            }
-            state.outside.note_write(inode, Some(path).filter(|path| !path.starts_with(&self.scope.root)));
+            drop(thread.open(fd).and_then(|file| state.watcher.count(inode, &file, directory)));
         }
         let was_short = state.writes.unread_bytes < CUT_BYTES;
         let write = super::writes::Write { thread, fd, target, is_counted: state.watcher.is_counted(inode) };
