@@ -1109,6 +1109,13 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  externalTrafficPolicy:
+                    description: With `Local`, only the leader's node accepts clients from outside, and the program sees their addresses. With `spec.singleton.files`, all clients then bypass the gate, and the program's own sends wait. Defaults to `Cluster`.
+                    enum:
+                    - Cluster
+                    - Local
+                    nullable: true
+                    type: string
                   key:
                     description: The etcd key whose value names the leader's pod, such as Patroni's `/service/SCOPE/leader`.
                     maxLength: 1024
@@ -1199,6 +1206,10 @@ spec:
                   message: 'spec.leaderService takes key or election, not both: remove one'
                   reason: FieldValueInvalid
                   rule: '!has(self.key) || !has(self.election)'
+                - fieldPath: .externalTrafficPolicy
+                  message: 'spec.leaderService.externalTrafficPolicy Local applies only to clients outside Kubernetes: set type to NodePort or LoadBalancer, or remove it'
+                  reason: FieldValueInvalid
+                  rule: '!has(self.externalTrafficPolicy) || self.externalTrafficPolicy != ''Local'' || (has(self.type) && self.type != ''ClusterIP'')'
               learners:
                 description: 'The number of additional pods whose members do not vote: 0 to 20. They have the same template, and no write waits for them.'
                 format: int32
@@ -1480,17 +1491,21 @@ spec:
                     minLength: 1
                     type: string
                   files:
-                    description: Keeps the program's SQLite databases and other files across failovers. It can be added or removed only during a hibernation.
+                    description: Keeps the program's files across failovers, as a crash would have left them. It can be added or removed only during a hibernation.
                     nullable: true
                     properties:
+                      gateOnly:
+                        description: 'Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.19. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.'
+                        nullable: true
+                        type: boolean
                       ignore:
-                        description: Paths in the volume that are not stored, as patterns of `.gitignore`, such as `cache/` or `*.log`.
+                        description: Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A new pattern drops the stored files that it matches, and the status names them.
                         items:
                           type: string
                         maxItems: 100
                         type: array
                       volume:
-                        description: The name of an emptyDir that the container mounts. Each run of the program begins by replacing its contents with the stored files.
+                        description: The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -2697,11 +2712,11 @@ spec:
                     nullable: true
                     properties:
                       advice:
-                        description: What would make storing faster.
+                        description: Which files are slow to store, and what would help.
                         nullable: true
                         type: string
                       blocked:
-                        description: Why the program has not started, or why its responses are waiting.
+                        description: Why the program has not started, or why its output is waiting.
                         nullable: true
                         type: string
                       bytes:
@@ -2739,7 +2754,7 @@ spec:
                           type: object
                         type: array
                       warnings:
-                        description: Changes that a failover would lose, and a quota that is too small.
+                        description: A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, and a quota that is too small.
                         items:
                           type: string
                         type: array

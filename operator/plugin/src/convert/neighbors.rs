@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt as _};
-use outrigger_resources::cluster::validate::{Gate, gates};
+use outrigger_resources::cluster::validate::{Route, routes};
 use outrigger_resources::crd::RaftClusterSpec;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
@@ -43,6 +43,11 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
     };
     let named = objects.iter().position(|object| is_usable(object) && object.name() == source.name());
     let Some(index) = named.or_else(|| objects.iter().position(is_usable)) else {
+        let containers = items(&source.value, "/spec/template/spec/containers");
+        // A worker has no clients.
+        if containers.iter().all(|container| items(container, "/ports").is_empty()) {
+            return;
+        }
         return draft.notes.push("the input has no Service with a cluster IP for these pods: send clients to the leader Service, which has the RaftCluster's name \
              with -leader, and the container's ports".to_owned());
     };
@@ -64,7 +69,7 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
     for (field, value) in service.value.get("spec").and_then(Value::as_object).into_iter().flatten() {
         let is_default = ["None", "Cluster", "SingleStack", ""].iter().any(|default| value == default)
             || *value == json!([]);
-        if matches!(field.as_str(), "ports" | "type") {
+        if matches!(field.as_str(), "ports" | "type") || (field == "externalTrafficPolicy" && !is_default) {
             leader.insert(field.clone(), value.clone());
         } else if field == "loadBalancerSourceRanges" && !is_default && !has_ranges {
             draft.problems.push(format!(
@@ -89,8 +94,13 @@ pub(super) fn take_service(draft: &mut Draft, source: &Object, objects: &mut Vec
 /// Names the objects that stay, but no longer do what they did.
 pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Object]) {
     let singleton = draft.spec.get("singleton");
-    let has_files = singleton.is_some_and(|singleton| singleton.get("files").is_some());
-    let policy = policy_advice(draft, has_files);
+    let spec = RaftClusterSpec::deserialize(json!(draft.spec)).ok();
+    let routes = spec.as_ref().map(routes).unwrap_or_default();
+    if routes.iter().any(|route| route.gate.is_some()) {
+        draft.notes.push("over TCP, the program sees its own pod's IP as every client's address, unless spec.leaderService has \
+             externalTrafficPolicy: Local".to_owned());
+    }
+    let policy = policy_advice(&routes);
     for object in objects {
         let selects = |pointer: &str| is_selected(object.value.pointer(pointer), source);
         let effect = match object.kind().unwrap_or_default() {
@@ -113,17 +123,15 @@ pub(super) fn note_affected(draft: &mut Draft, source: &Object, objects: &[Objec
     }
 }
 
-fn policy_advice(draft: &Draft, has_files: bool) -> String {
+fn policy_advice(routes: &[Route]) -> String {
     let peers = "selects the new pods: if it restricts egress, it must allow DNS, and port 2380 between them";
-    let spec = RaftClusterSpec::deserialize(json!(draft.spec)).ok().filter(|_| has_files);
-    let ports = spec.and_then(|spec| gates(&spec).ok()).unwrap_or_default();
-    let replace = |gate: &Gate| {
+    let replace = |route: &Route| {
         format!(
             "; where its ingress rules name port {}, replace that with {}, or clients are refused",
-            gate.inner, gate.name
+            route.program, route.name
         )
     };
-    ports.iter().map(replace).fold(peers.to_owned(), |advice, more| advice + &more)
+    routes.iter().map(replace).fold(peers.to_owned(), |advice, more| advice + &more)
 }
 
 /// Says what becomes of a singleton's old workload and of its PVCs.

@@ -171,7 +171,7 @@ fn choose_volume<'a>(
         (Some(volume), _) | (None, &[volume]) => Ok(Some(volume)),
         (None, []) => Ok(None),
         (None, several) => Err(format!(
-            "the container writes to the volumes {}: name the one with its database with --files, or pass --no-files",
+            "the container writes to the volumes {}: name the one with its data with --files, or pass --no-files",
             several.join(", ")
         )),
     }
@@ -197,11 +197,8 @@ fn make_empty_dir(draft: &mut Draft, volume: &str) {
 fn note_files(draft: &mut Draft, workload: &Value, volume: &str, awaits_import: bool) {
     draft.notes.push(format!(
         "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files and the limit is 1 GiB, a memory limit of the container \
-         must rise by 64Mi, and the program sees its own pod's IP as every client's address (docs/guides/singleton-files.md)"
+         must rise by 64Mi, and the nodes need Linux 5.19 or later, without gVisor (docs/guides/singleton-files.md)"
     ));
-    draft.notes.push(
-        "a file that the program keeps open is stored only if it is a SQLite database: with another embedded database, use --no-files".to_owned(),
-    );
     let mut mounts = items(workload, "/spec/template/spec/containers")
         .iter()
         .flat_map(|container| items(container, "/volumeMounts"));

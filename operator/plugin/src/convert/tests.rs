@@ -109,10 +109,10 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
     let notes = [
         "container logs",
         "150 MiB",
-        "only if it is a SQLite database",
         "directory db",
         "spec.sessionAffinity",
         "delete the old one",
+        "its own pod's IP",
         "PodDisruptionBudget own",
         "port 8090, replace that with gate-http",
         "remove the Deployment notes",
@@ -151,6 +151,36 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
 }
 
 #[test]
+fn udp_ports_and_the_clients_addresses_are_kept() {
+    let app = APP
+        .replace("sessionAffinity: ClientIP", "type: LoadBalancer\n  externalTrafficPolicy: Local")
+        .replace("nodePort: null}", "nodePort: null}, {name: dns, port: 53, protocol: UDP}");
+    let Converted { cluster, notes, problems } = run(&app, "-- a").unwrap();
+    assert_eq!(problems, [""; 0]);
+    assert_eq!(cluster["spec"]["leaderService"]["externalTrafficPolicy"], "Local");
+    let notes = notes.concat();
+    assert!(notes.contains("port 53, replace that with gate-dns"), "{notes}");
+    assert!(!notes.contains("externalTrafficPolicy"), "{notes}");
+}
+
+#[test]
+fn a_worker_needs_no_port_and_gets_no_advice_about_clients() {
+    let worker = SET.replace("ports: [{containerPort: 1}], ", "");
+    let converted = run(&worker, "--singleton").unwrap();
+    has_notes(
+        &converted,
+        &[
+            "db-ha",
+            "RetentionPolicy",
+            "150 MiB",
+            "waits for its files",
+            "remove the StatefulSet",
+            "PVC data-db-0",
+        ],
+    );
+}
+
+#[test]
 fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
     let converted = run(SET, "").unwrap();
     has_notes(&converted, &["persistentVolumeClaimRetentionPolicy"]);
@@ -169,8 +199,8 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
             "db-ha, because the StatefulSet db has",
             "persistentVolumeClaimRetentionPolicy",
             "150 MiB",
-            "only if it is a SQLite database",
             "no Service",
+            "its own pod's IP",
             "remove the StatefulSet db",
             "PVC data-db-0: it starts without those files",
         ],

@@ -9,6 +9,7 @@ mod env;
 mod files;
 mod parts;
 mod ports;
+mod routes;
 mod singleton;
 mod volumes;
 
@@ -17,8 +18,9 @@ use std::time::Duration;
 use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
-pub use self::files::{Files, Gate, gates};
+pub use self::files::Files;
 pub use self::parts::{Part, describe, disables};
+pub use self::routes::{Route, routed_leader_service, routes};
 pub use self::singleton::{Action, PreStop, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
 use super::facts::Repair;

@@ -19,8 +19,13 @@ use super::services::{Metadata, ServiceType};
     validation = Rule::new("!has(self.key) || !has(self.election)")
         .message("spec.leaderService takes key or election, not both: remove one")
         .field_path(".election")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.externalTrafficPolicy) || self.externalTrafficPolicy != 'Local' || (has(self.type) && self.type != 'ClusterIP')")
+        .message("spec.leaderService.externalTrafficPolicy Local applies only to clients outside Kubernetes: set type to NodePort or LoadBalancer, or remove it")
+        .field_path(".externalTrafficPolicy")
         .reason(Reason::FieldValueInvalid)
 )]
+#[serde(rename_all = "camelCase")]
 pub struct LeaderServiceSpec {
     /// The Service's name. Defaults to `NAME-leader`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,6 +49,10 @@ pub struct LeaderServiceSpec {
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     #[schemars(transform = super::meta_schema::keep_field_description)]
     pub kind: Option<ServiceType>,
+    /// With `Local`, only the leader's node accepts clients from outside, and the program sees their addresses. With `spec.singleton.files`, all clients then bypass the gate, and the program's own sends wait. Defaults to `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
+    pub external_traffic_policy: Option<TrafficPolicy>,
     /// Additional labels and annotations of the Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata>,
@@ -55,6 +64,21 @@ impl LeaderServiceSpec {
     pub fn service_name(&self, cluster: &str) -> String {
         self.name.clone().unwrap_or_else(|| format!("{cluster}-leader"))
     }
+
+    /// Whether `externalTrafficPolicy` is `Local`.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.external_traffic_policy == Some(TrafficPolicy::Local)
+    }
+}
+
+/// Which nodes accept a Service's clients from outside Kubernetes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrafficPolicy {
+    /// Every node. It replaces the client's address with its own.
+    Cluster,
+    /// Only the node of the selected pod. It keeps the client's address.
+    Local,
 }
 
 /// A port, as in a Service.

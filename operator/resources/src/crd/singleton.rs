@@ -25,7 +25,7 @@ pub struct SingletonSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub progress_deadline_seconds: Option<i32>,
-    /// Keeps the program's SQLite databases and other files across failovers. It can be added or removed only during a hibernation.
+    /// Keeps the program's files across failovers, as a crash would have left them. It can be added or removed only during a hibernation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesSpec>,
 }

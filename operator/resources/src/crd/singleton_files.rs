@@ -7,20 +7,23 @@ use serde::{Deserialize, Serialize};
 use super::leader_service::LeaderServicePort;
 use super::meta_schema::TimeSchema;
 
-/// Stores a volume's files in the cluster, and holds each response of the leader Service until the changes before it are stored.
+/// Stores a volume's files in the cluster, and holds everything that the program sends until the changes before it are stored.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct FilesSpec {
-    /// The name of an emptyDir that the container mounts. Each run of the program begins by replacing its contents with the stored files.
+    /// The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
     #[schemars(length(min = 1, max = 63))]
     pub volume: String,
-    /// Paths in the volume that are not stored, as patterns of `.gitignore`, such as `cache/` or `*.log`.
+    /// Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A new pattern drops the stored files that it matches, and the status names them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub ignore: Vec<String>,
     /// While no files are stored, the program waits for `outrigger files import` instead of starting with none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_import: Option<bool>,
+    /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.19. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate_only: Option<bool>,
 }
 
 /// The stored files. While they keep changing, the figures are updated every 15 seconds.
@@ -37,13 +40,13 @@ pub struct FilesStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub stored_at: Option<Time>,
-    /// Why the program has not started, or why its responses are waiting.
+    /// Why the program has not started, or why its output is waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
-    /// Changes that a failover would lose, and a quota that is too small.
+    /// A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, and a quota that is too small.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What would make storing faster.
+    /// Which files are slow to store, and what would help.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
     /// The latest changes of the program's version, oldest first.
@@ -60,9 +63,9 @@ pub struct UpgradeStatus {
     pub revision: i64,
 }
 
-/// The name of the container port on which the gate listens for a port of the leader Service.
+/// The name of the container port that the clients of a port of the leader Service connect to: the gate's, or else the program's own.
 ///
-/// The Service refers to it by name, so a pod without a gate gets no traffic, and each pod may have its own number.
+/// The Service refers to it by name, so a pod that lacks it gets no traffic, and each pod may have its own number.
 #[must_use]
 pub fn gate_port_name(port: &LeaderServicePort) -> String {
     match port.name.as_deref().unwrap_or_default() {

@@ -10,7 +10,6 @@
 
 use std::fmt;
 
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,7 +27,6 @@ use super::quantity;
 use super::security::{AuditSpec, AuthSpec, TlsSpec};
 use super::services::{DisruptionBudgetSpec, Metadata, ServicesSpec};
 use super::singleton::SingletonSpec;
-use super::singleton_files::gate_port_name;
 use super::status::RaftClusterStatus;
 use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules};
 
@@ -318,18 +316,6 @@ impl RaftClusterSpec {
     /// `spec.leaderService`, with what `spec.singleton` implies.
     #[must_use]
     pub fn effective_leader_service(&self) -> Option<LeaderServiceSpec> {
-        let mut service = self.ungated_leader_service()?;
-        if self.singleton.as_ref().is_some_and(|singleton| singleton.files.is_some()) {
-            for port in &mut service.ports {
-                port.target_port = Some(IntOrString::String(gate_port_name(port)));
-            }
-        }
-        Some(service)
-    }
-
-    /// The same with the program's own ports, behind the gate of `spec.singleton.files`.
-    #[must_use]
-    pub fn ungated_leader_service(&self) -> Option<LeaderServiceSpec> {
         let service = self.leader_service.clone();
         let Some(singleton) = &self.singleton else { return service };
         Some(singleton.complete(service.unwrap_or_default(), &self.template))

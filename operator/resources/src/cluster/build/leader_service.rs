@@ -46,6 +46,8 @@ pub fn leader_service(
     };
     let spec = ServiceSpec {
         type_: Some(spec.kind.unwrap_or_default().name().to_owned()),
+        // The API server rejects the field for the type ClusterIP, even with its default value.
+        external_traffic_policy: spec.is_local().then(|| "Local".to_owned()),
         ip_family_policy: both_families(),
         selector: Some(BTreeMap::from([(LEADER_LABEL.to_owned(), cluster.0.clone())])),
         ports: Some(ports),

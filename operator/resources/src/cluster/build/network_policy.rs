@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{Blueprint, CLIENT_PORT, HTTP_PORT, PEER_PORT, labels, policy_name};
 use crate::cluster::ids::Pool;
-use crate::cluster::validate::gates;
+use crate::cluster::validate::routes;
 use crate::crd::AccessScope;
 use crate::crd::access::{AccessPeer, Selector};
 
@@ -28,6 +28,7 @@ pub(super) fn policy(blueprint: Blueprint<'_>) -> NetworkPolicy {
         client_port(blueprint),
         other_ports(blueprint),
         declared_ports(blueprint),
+        routed_ports(blueprint),
     ];
     NetworkPolicy {
         metadata: blueprint.meta(policy_name(name)),
@@ -95,28 +96,40 @@ fn first_closed(blueprint: Blueprint<'_>) -> Option<u16> {
     }
 }
 
-/// The restricted TCP ports. They include the program's own, whose clients would bypass the gate of `spec.singleton.files`.
-fn closed_ports(blueprint: Blueprint<'_>) -> Option<BTreeSet<u16>> {
-    let behind_gate = gates(blueprint.spec).unwrap_or_default().into_iter().map(|gate| gate.inner);
+/// The restricted ports. They include the program's own, because `spec.singleton.files` admits clients only through [`routed_ports`].
+fn closed_ports(blueprint: Blueprint<'_>) -> Option<BTreeSet<(&'static str, u16)>> {
+    let own = routes(blueprint.spec).into_iter().map(|route| (route.protocol, route.program));
     // Probes and metrics need the HTTP port, even if the leader Service has it too.
-    Some(
-        (first_closed(blueprint)?..=PEER_PORT)
-            .chain(behind_gate.filter(|port| ![CLIENT_PORT, HTTP_PORT].contains(port)))
-            .collect(),
-    )
+    let own = own.filter(|port| ![("TCP", CLIENT_PORT), ("TCP", HTTP_PORT)].contains(port));
+    Some((first_closed(blueprint)?..=PEER_PORT).map(|port| ("TCP", port)).chain(own).collect())
 }
 
 /// The rule that admits everyone to the remaining ports.
 fn other_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
+    let closed = closed_ports(blueprint)?;
     let mut ports = Vec::new();
-    let mut next = Some(1);
-    for closed in closed_ports(blueprint)? {
-        ports.extend(next.filter(|next| *next < closed).map(|next| range("TCP", next, closed - 1)));
-        next = closed.checked_add(1);
+    for protocol in ["TCP", "UDP", "SCTP"] {
+        let mut next = Some(1);
+        for &(_, closed) in closed.iter().filter(|(other, _)| *other == protocol) {
+            ports.extend(next.filter(|next| *next < closed).map(|next| range(protocol, next, closed - 1)));
+            next = closed.checked_add(1);
+        }
+        ports.extend(next.map(|next| range(protocol, next, u16::MAX)));
     }
-    ports.extend(next.map(|next| range("TCP", next, u16::MAX)));
-    ports.extend([range("UDP", 1, u16::MAX), range("SCTP", 1, u16::MAX)]);
     Some(NetworkPolicyIngressRule { from: None, ports: Some(ports) })
+}
+
+/// Admits everyone to the leader Service's target ports by name. That opens the program's own port only in a pod that holds its sends.
+///
+/// A gate's name is listed too, because it is the program's port in a pod that still has `externalTrafficPolicy: Local`.
+fn routed_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
+    first_closed(blueprint)?;
+    let named = routes(blueprint.spec).into_iter().map(|route| NetworkPolicyPort {
+        protocol: Some(route.protocol.to_owned()),
+        port: Some(IntOrString::String(route.name)),
+        end_port: None,
+    });
+    Some(NetworkPolicyIngressRule { from: None, ports: Some(unless_empty(named.collect())?) })
 }
 
 /// Repeats the open ports that the pod declares, for network plugins that ignore `endPort` and open only the first port of a range.
@@ -130,8 +143,8 @@ fn declared_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> 
     let declared = containers.filter_map(|container| container.get("ports")?.as_array()).flatten();
     let mut open: BTreeSet<(&str, u16)> = declared.filter_map(container_port).collect();
     open.insert(("TCP", CLIENT_PORT));
-    open.extend(gates(blueprint.spec).unwrap_or_default().iter().map(|gate| ("TCP", gate.outer)));
-    open.retain(|(protocol, port)| *protocol != "TCP" || !closed.contains(port));
+    open.extend(routes(blueprint.spec).iter().filter_map(|route| Some(("TCP", route.gate?))));
+    open.retain(|port| !closed.contains(port));
     let ports = unless_empty(open.into_iter().map(|(protocol, port)| range(protocol, port, port)).collect())?;
     Some(NetworkPolicyIngressRule { from: None, ports: Some(ports) })
 }

@@ -6,6 +6,7 @@ mod learners;
 mod mesh;
 mod released;
 mod singleton;
+mod singleton_files;
 mod surface;
 
 use serde_json::json;

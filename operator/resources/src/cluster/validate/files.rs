@@ -1,18 +1,13 @@
-//! Reads `spec.singleton.files`: the directory to store, and the ports that the gate relays.
+//! Reads `spec.singleton.files`: the directory to store, and the routes to the program.
 
-use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use outrigger_settings::files::Ignore;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::Invalid;
-use super::ports::port_number;
-use crate::crd::singleton_files::{FilesSpec, gate_port_name};
+use super::routes::{self, Route};
+use crate::crd::singleton_files::FilesSpec;
 use crate::crd::{RaftClusterSpec, quantity};
 
-/// The gate takes the ports from this one on that no container declares. They are below the kernel's ephemeral ports.
-const FIRST_GATE_PORT: u16 = 23_800;
 /// The defaults of `spec.clients`, for which the wrapper sizes its transactions.
 const TXN_OPS: i32 = 128;
 const REQUEST_BYTES: u64 = 3 << 19;
@@ -24,19 +19,8 @@ pub struct Files {
     pub spec: FilesSpec,
     /// Where the container mounts the volume.
     pub directory: String,
-    /// One for each port of the leader Service.
-    pub gates: Vec<Gate>,
-}
-
-/// One port of the gate.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gate {
-    /// The name of the container port.
-    pub name: String,
-    /// Where the gate listens.
-    pub outer: u16,
-    /// Where the program listens.
-    pub inner: u16,
+    /// How the leader Service's clients reach the program. A worker has none.
+    pub routes: Vec<Route>,
 }
 
 pub(super) fn read(spec: &RaftClusterSpec, container: &Value) -> Result<Option<Files>, Invalid> {
@@ -56,51 +40,11 @@ pub(super) fn read(spec: &RaftClusterSpec, container: &Value) -> Result<Option<F
         let problem = "the files need spec.clients.maxTxnOps of at least 128 and maxRequestSize of at least 1536Ki: raise or remove them";
         return Err(invalid("")(problem.to_owned()));
     }
-    Ok(Some(Files { spec: files.clone(), directory, gates: gates(spec).map_err(invalid(""))? }))
-}
-
-/// The gate's ports; none without `spec.singleton.files`.
-///
-/// # Errors
-/// What is wrong with the leader Service's ports, and the remedy.
-pub fn gates(spec: &RaftClusterSpec) -> Result<Vec<Gate>, String> {
-    let has_files = spec.singleton.as_ref().is_some_and(|singleton| singleton.files.is_some());
-    let Some(service) = spec.ungated_leader_service().filter(|_| has_files) else { return Ok(Vec::new()) };
-    if service.ports.is_empty() {
-        return Err("the leader Service has no port, so no response could wait for the files: declare the container's `ports`".to_owned());
+    routes::check(spec, files, container).map_err(invalid(""))?;
+    if files.gate_only == Some(true) {
+        routes::check_gate_only(spec).map_err(invalid(".gateOnly"))?;
     }
-    let ports = running_containers(&spec.template).flat_map(|container| list(container, "ports"));
-    let declared = Vec::from_iter(ports.filter_map(|port| core::ContainerPort::deserialize(port).ok()));
-    let mut gates = Vec::new();
-    for port in &service.ports {
-        if let Some(protocol) = port.protocol.as_deref().filter(|protocol| *protocol != "TCP") {
-            return Err(format!(
-                "the leader Service's port {} is {protocol}, but only responses over TCP can wait for the files: list the TCP ports in \
-                 spec.leaderService.ports",
-                port.port
-            ));
-        }
-        let target = port.target_port.clone().unwrap_or(IntOrString::Int(port.port));
-        let inner = port_number(target, &declared)
-            .map_err(|problem| format!("for the leader Service's port {}, {problem}", port.port))?;
-        let name = gate_port_name(port);
-        if declared.iter().any(|other| other.name.as_ref() == Some(&name)) {
-            return Err(format!("the gate needs the port name {name:?}: rename the container's port"));
-        }
-        if declared.iter().any(|other| {
-            other.container_port == i32::from(inner) && other.host_port.is_some_and(|host| host > 0)
-        }) {
-            return Err(format!(
-                "clients of the hostPort of port {inner} would bypass the gate: remove it, and use spec.leaderService.type"
-            ));
-        }
-        gates.push(Gate { name, outer: 0, inner });
-    }
-    let taken = Vec::from_iter(
-        declared.iter().map(|port| port.container_port).chain(gates.iter().map(|gate| gate.inner.into())),
-    );
-    let free = (FIRST_GATE_PORT..u16::MAX).filter(|port| !taken.contains(&(*port).into()));
-    Ok(gates.into_iter().zip(free).map(|(gate, outer)| Gate { outer, ..gate }).collect())
+    Ok(Some(Files { spec: files.clone(), directory, routes: routes::routes(spec) }))
 }
 
 /// Where the container mounts the volume.
@@ -110,7 +54,7 @@ fn directory(template: &Value, container: &Value, volume: &str) -> Result<String
     let found = found.ok_or("is not in spec.template.spec.volumes: add it there, with `emptyDir: {}`")?;
     if found.get("emptyDir").is_none_or(Value::is_null) {
         return Err(
-            "is not an emptyDir, and every run would overwrite it: use `emptyDir: {}`, and bring existing \
+            "is not an emptyDir, and the stored files would overwrite it: use `emptyDir: {}`, and bring existing \
              files in with `outrigger files import`"
                 .to_owned(),
         );
@@ -137,13 +81,13 @@ fn directory(template: &Value, container: &Value, volume: &str) -> Result<String
 }
 
 /// The containers, and the init containers that keep running.
-fn running_containers(template: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn running_containers(template: &Value) -> impl Iterator<Item = &Value> {
     let spec = template.get("spec").unwrap_or(&Value::Null);
     let sidecars = list(spec, "initContainers")
         .filter(|it| it.get("restartPolicy").is_some_and(|policy| policy == "Always"));
     list(spec, "containers").chain(sidecars)
 }
 
-fn list<'a>(object: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+pub(super) fn list<'a>(object: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
     object.get(field).and_then(Value::as_array).into_iter().flatten()
 }

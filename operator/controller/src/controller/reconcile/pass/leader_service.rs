@@ -10,6 +10,7 @@ use outrigger_resources::cluster::leader_service::condition::{Routing, verdict};
 use outrigger_resources::cluster::leader_service::labels::{is_selected, removal};
 use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_resources::cluster::status::Findings;
+use outrigger_resources::cluster::validate::routed_leader_service;
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
@@ -47,7 +48,7 @@ pub(super) async fn apply(
     written: &mut Written,
 ) -> Result<(LeaderService, Applied), PassError> {
     let Request { tools, live, wanted, owner, previous, .. } = snapshot.request;
-    let spec = live.spec.effective_leader_service();
+    let spec = routed_leader_service(&live.spec);
     let (spec, mut record) = (spec.as_ref(), record(previous));
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     let mut differed = false;

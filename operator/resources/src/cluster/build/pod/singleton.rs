@@ -1,6 +1,6 @@
 //! Runs the container of `spec.singleton` under `outrigger elect`, which decides when its probes and its preStop hook apply.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -10,7 +10,7 @@ use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET
 use serde_json::{Value, json};
 
 use super::{CLIENT_PORT, object, prepend, set};
-use crate::cluster::validate::{Action, Files, PreStop, Probe, Singleton};
+use crate::cluster::validate::{Action, Files, PreStop, Probe, Route, Singleton};
 
 /// On a pod: the version of its program. On a StatefulSet: the version for which it keeps a pod template of 0.3.0.
 pub const PROGRAM_VERSION_ANNOTATION: &str = "outrigger.dev/program-version";
@@ -137,12 +137,8 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
         prepend(container, "env", json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}));
     }
     set(container, "command", json!(elect(singleton)));
-    for gate in singleton.files.iter().flat_map(|files| &files.gates) {
-        prepend(
-            container,
-            "ports",
-            json!({"name": gate.name, "containerPort": gate.outer, "protocol": "TCP"}),
-        );
+    for route in singleton.files.iter().flat_map(|files| &files.routes) {
+        name_port(container, route);
     }
     // A pod counts for a rolling update only once it can take over. A restart would not help it to get there.
     let candidate = json!({"exec": ask(&["candidate"], &[]), "periodSeconds": 1, "timeoutSeconds": 3, "failureThreshold": i32::MAX});
@@ -167,6 +163,24 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
     set(object(object(container, "lifecycle"), "preStop"), "exec", ask(&["stop"], pre_stop));
 }
 
+/// Gives the route's name to the port that its clients connect to. A port has one name, so a direct route's replaces the user's.
+fn name_port(container: &mut Value, route: &Route) {
+    let number = route.gate.unwrap_or(route.program);
+    let mut declared = container.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
+    let same = declared.find(|port| {
+        port.get("containerPort").is_some_and(|other| *other == number)
+            && port.get("protocol").and_then(Value::as_str).unwrap_or("TCP") == route.protocol
+    });
+    match same {
+        Some(port) => set(port, "name", json!(route.name)),
+        None => prepend(
+            container,
+            "ports",
+            json!({"name": route.name, "containerPort": number, "protocol": route.protocol}),
+        ),
+    }
+}
+
 fn elect(singleton: &Singleton) -> Vec<String> {
     let mut words =
         Vec::from([PROGRAM, "elect", ELECTION, "--value=$(OUTRIGGER_POD_NAME)"].map(str::to_owned));
@@ -183,13 +197,18 @@ fn elect(singleton: &Singleton) -> Vec<String> {
             format!("--startup-attempts={}", probe.failures),
         ]);
     }
-    // These are flags, because an older wrapper must fail instead of running the program without its files.
-    if let Some(Files { spec, directory, gates }) = &singleton.files {
+    // These are flags, because an older wrapper must fail instead of running the program without its files, or without holding its sends.
+    if let Some(Files { spec, directory, routes }) = &singleton.files {
         words.extend([
             format!("--files={}", escape(directory)),
             format!("--program-version={}", singleton.version),
         ]);
-        words.extend(gates.iter().map(|gate| format!("--gate={}:{}", gate.outer, gate.inner)));
+        words.extend(
+            routes.iter().filter_map(|route| Some(format!("--gate={}:{}", route.gate?, route.program))),
+        );
+        let direct = routes.iter().filter(|route| route.gate.is_none()).map(|route| route.program);
+        words.extend(BTreeSet::from_iter(direct).iter().map(|port| format!("--direct-port={port}")));
+        words.extend((spec.gate_only == Some(true)).then(|| "--gate-only".to_owned()));
         words.extend(spec.ignore.iter().map(|pattern| format!("--ignore={}", escape(pattern))));
         words.extend((spec.wait_for_import == Some(true)).then(|| "--wait-for-import".to_owned()));
     }

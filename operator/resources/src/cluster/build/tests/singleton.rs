@@ -2,16 +2,16 @@
 
 use super::*;
 
-fn spec(mut container: Value) -> Value {
+pub(super) fn spec(mut container: Value) -> Value {
     container["name"] = json!("web");
     json!({"singleton": {"container": "web"}, "template": {"spec": {"containers": [{"name": "logs"}, container]}}})
 }
 
-fn cluster(spec: Value) -> RaftCluster {
+pub(super) fn cluster(spec: Value) -> RaftCluster {
     RaftCluster::new("orders", serde_json::from_value(spec).unwrap())
 }
 
-fn line(words: &Value) -> String {
+pub(super) fn line(words: &Value) -> String {
     Vec::from_iter(words.as_array().unwrap().iter().map(|word| word.as_str().unwrap())).join(" ")
 }
 
@@ -20,105 +20,6 @@ fn described(container: &Value) -> outrigger_settings::singleton::Container {
     let text = container["env"][0]["value"].as_str().unwrap();
     assert!(!text.replace("$$", "").contains('$'), "{text}");
     serde_json::from_str(&text.replace("$$", "$")).unwrap()
-}
-
-fn with_files(change: impl FnOnce(&mut Value)) -> Value {
-    let mounts = json!([{"name": "data", "mountPath": "/$(A)"}]);
-    let ports =
-        json!([{"name": "http", "containerPort": 8090}, {"name": "a-rather-long-1", "containerPort": 23800}]);
-    let mut spec = spec(json!({"command": ["a"], "volumeMounts": mounts, "ports": ports}));
-    spec["singleton"]["files"] = json!({"volume": "data", "ignore": ["$(B)"], "waitForImport": true});
-    spec["template"]["spec"]["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
-    change(&mut spec);
-    spec
-}
-
-#[test]
-fn with_files_the_leader_service_reaches_only_the_gate_and_the_policy_closes_the_programs_ports() {
-    let spec = with_files(|_| {});
-    let children = made(spec.clone());
-    let container = &pod(&children)["spec"]["containers"][1];
-    let command = line(&container["command"]);
-    assert!(command.contains(" --files=/$$(A) --program-version="), "{command}");
-    assert!(
-        command.ends_with(" --gate=23801:8090 --gate=23802:23800 --ignore=$$(B) --wait-for-import -- a"),
-        "{command}"
-    );
-    let targets = cluster(spec)
-        .spec
-        .effective_leader_service()
-        .unwrap()
-        .ports
-        .into_iter()
-        .map(|port| json!(port.target_port));
-    for (target, outer) in targets.zip([23801, 23802]) {
-        assert!(target.as_str().unwrap().len() <= 15);
-        assert!(
-            container["ports"]
-                .as_array()
-                .unwrap()
-                .contains(&json!({"name": target, "containerPort": outer, "protocol": "TCP"}))
-        );
-    }
-    let policy = json!(children.policy);
-    let open = policy["spec"]["ingress"].as_array().unwrap().iter().filter(|rule| rule["from"].is_null());
-    let ranges = Vec::from_iter(
-        open.flat_map(|rule| rule["ports"].as_array().unwrap()).filter(|port| port["protocol"] == "TCP"),
-    );
-    let is_open = |port: u64| {
-        ranges.iter().any(|it| {
-            it["port"].as_u64() <= Some(port) && it["endPort"].as_u64().or(it["port"].as_u64()) >= Some(port)
-        })
-    };
-    assert_eq!(
-        [8089, 8090, 8091, 23800, 23801, 23802, 65535].map(is_open),
-        [true, false, true, false, true, true, true]
-    );
-}
-
-#[test]
-fn files_that_could_not_be_kept_are_refused_by_name() {
-    let mount = json!([{"name": "data", "mountPath": "/a"}]);
-    for (path, value, expected) in [
-        (
-            "/template/spec/volumes/0",
-            json!({"name": "data", "persistentVolumeClaim": {}}),
-            ".volume: \"data\" is not an emptyDir",
-        ),
-        ("/singleton/files/volume", json!("other"), ".volume: \"other\" is not in spec.template"),
-        (
-            "/template/spec/containers/0",
-            json!({"name": "logs", "volumeMounts": mount}),
-            "writable in the container \"logs\"",
-        ),
-        ("/template/spec/containers/1/volumeMounts", json!([]), "exactly once"),
-        ("/template/spec/containers/1/volumeMounts", json!([mount[0], mount[0]]), "exactly once"),
-        ("/template/spec/containers/1/ports", json!([]), "has no port"),
-        (
-            "/template/spec/containers/1/ports/1",
-            json!({"containerPort": 53, "protocol": "UDP"}),
-            "port 53 is UDP",
-        ),
-        (
-            "/template/spec/containers/1/ports/1",
-            json!({"containerPort": 80, "hostPort": 80}),
-            "hostPort of port 80",
-        ),
-        ("/template/spec/containers/1/ports/1/name", json!("gate-http"), "needs the port name"),
-        ("/singleton/files/ignore/0", json!("**"), ".ignore: \"**\" would ignore every file"),
-    ] {
-        let error = validate(&cluster(with_files(|spec| *spec.pointer_mut(path).unwrap() = value)))
-            .unwrap_err()[0]
-            .to_string();
-        assert!(error.starts_with("spec.singleton.files") && error.contains(expected), "{error}");
-    }
-    for clients in [json!({"maxTxnOps": 127}), json!({"maxRequestSize": "1Mi"})] {
-        assert!(validate(&cluster(with_files(|spec| spec["clients"] = clients))).is_err());
-    }
-    let seeds = json!([{"name": "seed", "volumeMounts": mount}]);
-    assert!(
-        validate(&cluster(with_files(|spec| spec["template"]["spec"]["initContainers"] = seeds))).is_ok()
-    );
 }
 
 #[test]
