@@ -413,6 +413,20 @@ fn the_client_port_settings_are_checked() {
 }
 
 #[test]
+fn a_local_traffic_policy_needs_a_service_that_has_external_traffic() {
+    for (service, allowed) in [
+        (json!({"externalTrafficPolicy": "Local", "type": "NodePort"}), true),
+        (json!({"externalTrafficPolicy": "Cluster"}), true),
+        (json!({"externalTrafficPolicy": "Local", "type": "ClusterIP"}), false),
+        (json!({"externalTrafficPolicy": "Local"}), false),
+    ] {
+        let found = violations(&json!({"leaderService": service})).concat();
+        let field = if allowed { "" } else { "spec.leaderService.externalTrafficPolicy" };
+        assert_eq!(found.split(": ").next(), Some(field), "{service}: {found}");
+    }
+}
+
+#[test]
 fn auth_can_be_removed_only_after_it_was_disabled() {
     for (enabled, allowed) in [(true, false), (false, true)] {
         let old = check(&document(&json!({"tls": {}, "auth": {"enabled": enabled}})), None).unwrap();
