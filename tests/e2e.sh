@@ -119,6 +119,11 @@ else
     LIBRARIES_OF=$bin/outrigger bash tests/e2e/image.sh "$pocketbase/pocketbase" "$cache/pocketbase-image/pocketbase.tar"
     tests/cluster/load-image "$cache/pocketbase-image/pocketbase.tar" >/dev/null
   fi
+  if runs singleton-databases; then
+    bash tests/deps.sh sqlite
+    databases=$(bash tests/e2e/databases-image.sh "$bin/outrigger")
+    tests/cluster/load-image "$databases" >/dev/null
+  fi
   if runs singleton-programs; then
     programs=$(bash tests/e2e/programs-image.sh "$bin/outrigger")
     tests/cluster/load-image "$programs" >/dev/null

@@ -45,6 +45,7 @@ mod secure;
 mod service_name;
 mod singleton;
 mod singleton_bench;
+mod singleton_databases;
 mod singleton_files;
 mod singleton_programs;
 mod singleton_rollouts;
@@ -190,6 +191,13 @@ pub(crate) const ALL: &[Scenario] = &[
         260,
         Alone("stops the operator and cuts a node off"),
         "a stock program runs in one pod at a time, through faults and updates"
+    ),
+    scenario!(
+        singleton_databases,
+        "singleton-databases",
+        330,
+        Alone("cuts nodes off"),
+        "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
     ),
     scenario!(
         singleton_files,
