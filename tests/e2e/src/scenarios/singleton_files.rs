@@ -290,7 +290,8 @@ impl Notes<'_> {
         let in_pod = async |script: &str| {
             self.cluster.kubectl.run(&["exec", &pod, "--", "/busybox", "sh", "-c", script]).await
         };
-        in_pod("/busybox truncate -s 2G /pb_data/huge").await?;
+        // Holes do not count toward the total size, so this exceeds the limit of one file's length.
+        in_pod("/busybox truncate -s 2048G /pb_data/huge").await?;
         self.cluster
             .until("FilesBlocked", |status| {
                 let (is_ready, message) = condition(status, "Ready").unwrap_or_default();
