@@ -195,7 +195,7 @@ pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         singleton_databases,
         "singleton-databases",
-        330,
+        300,
         Alone("cuts nodes off"),
         "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
     ),

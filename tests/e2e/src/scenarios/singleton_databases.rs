@@ -58,7 +58,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 /// Creates a singleton with files at /data and node ports. `container` has the command, the ports and the probes.
-async fn create(kubectl: &Kubectl, name: &str, mut container: Value, ignore: &[&str]) -> Result<Subject> {
+async fn create(kubectl: &Kubectl, name: &str, mut container: Value) -> Result<Subject> {
     let security = json!({
         "runAsNonRoot": true,
         "allowPrivilegeEscalation": false,
@@ -80,7 +80,7 @@ async fn create(kubectl: &Kubectl, name: &str, mut container: Value, ignore: &[&
     let spec = json!({
         "replicas": 2,
         "arbiter": {},
-        "singleton": {"container": "app", "files": {"volume": "data", "ignore": ignore}},
+        "singleton": {"container": "app", "files": {"volume": "data"}},
         "leaderService": {"type": "NodePort"},
         "template": {"spec": {"containers": [container], "volumes": volumes}},
     });

@@ -42,7 +42,7 @@ impl Gitea {
             "ports": [{"name": "http", "containerPort": HTTP_PORT}, {"name": "echo", "containerPort": UDP_PORT, "protocol": "UDP"}],
             "readinessProbe": {"httpGet": {"path": "/api/healthz", "port": "http"}, "periodSeconds": 3, "timeoutSeconds": 5},
         });
-        let cluster = create(kubectl, "git", container, &[]).await?;
+        let cluster = create(kubectl, "git", container).await?;
         let add = format!("{ADD_USER} --username ada --email ada@example.com --access-token");
         let added = exec(&cluster, &active_pod(&cluster).await?, &add).await?;
         let token =

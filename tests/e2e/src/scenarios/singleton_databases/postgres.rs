@@ -30,8 +30,7 @@ impl Postgres {
             "readinessProbe": {"exec": {"command": ["pg_isready", "--host=/tmp", "--dbname=postgres"]}, "periodSeconds": 3, "timeoutSeconds": 5},
             "resources": {"requests": {"cpu": "50m"}, "limits": {"cpu": "500m"}},
         });
-        // In another pod, the process ID in that file can be one of the wrapper's threads. PostgreSQL then refuses to start.
-        let cluster = create(kubectl, "pg", container, &["postmaster.pid"]).await?;
+        let cluster = create(kubectl, "pg", container).await?;
         ask(service(&cluster, PORT).await?, "CREATE TABLE IF NOT EXISTS records (number bigint PRIMARY KEY)")
             .await?;
         let write = async |address, number| {
