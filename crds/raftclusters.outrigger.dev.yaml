@@ -1495,7 +1495,7 @@ spec:
                     nullable: true
                     properties:
                       gateOnly:
-                        description: 'Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.19. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.'
+                        description: 'Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.'
                         nullable: true
                         type: boolean
                       ignore:

@@ -21,7 +21,7 @@ pub struct FilesSpec {
     /// While no files are stored, the program waits for `outrigger files import` instead of starting with none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_import: Option<bool>,
-    /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.19. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
+    /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate_only: Option<bool>,
 }
