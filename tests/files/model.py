@@ -7,6 +7,7 @@ The gate and the program listen on the endpoint's loopback address. It needs onl
 
 import contextlib
 import json
+import os
 import random
 import shutil
 import socket
@@ -28,6 +29,7 @@ class Run:
         with socket.create_server((host, 0)) as first, socket.create_server((host, 0)) as second:
             outer, inner = first.getsockname()[1], second.getsockname()[1]
         flags = [f"--endpoint={endpoint}", "--ttl=60", f"--files={directory}", f"--gate={host}:{outer}:{inner}"]
+        flags += ["--gate-only"] * ("OUTRIGGER_TEST_GATE_ONLY" in os.environ)
         command = [sys.executable, Path(program.__file__).resolve(), directory, f"{host}:{inner}", large]
         self.wrapper = subprocess.Popen([outrigger, "elect", election, *flags, "--", *command])
         deadline = time.monotonic() + TIMEOUT_SECONDS
