@@ -9,6 +9,7 @@ mod control;
 mod cpu;
 mod files;
 mod hooks;
+mod ids;
 mod preflight;
 mod probes;
 mod processes;

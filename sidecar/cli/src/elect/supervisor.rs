@@ -17,7 +17,7 @@ use super::program::Program;
 use super::run::{Action, Cause, End, Observed, Run};
 use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
-use super::{TICK, log, now, preflight, processes, seconds};
+use super::{TICK, ids, log, now, preflight, processes, seconds};
 use crate::args::elect::{ElectArgs, SchedulingArgs, TIMEOUT_VARIABLE};
 use crate::files::Files;
 
@@ -98,12 +98,14 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn lead(&mut self, held: &Leadership) -> Result<End> {
+        ids::skip_to_own();
         let Some(files) = &self.files else { return self.supervise(held, None, None).await };
         let mut session = files.start(Fence { key: held.key.clone(), token: held.token })?;
         self.state.send_modify(|state| state.files_phase = Some(Phase::Starting));
         let end = if let Some(end) = self.await_files(&mut session, held).await {
             end
         } else {
+            ids::skip_to_own();
             let filter = session.observe(processes::of_next_run()?)?;
             let end = self.supervise(held, Some(&session), filter).await?;
             self.state.send_modify(|state| {

@@ -18,12 +18,9 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
-use super::{TICK, log, now, processes, signals};
+use super::{TICK, ids, log, now, processes, signals};
 use crate::args::elect::WatchdogArgs;
 use crate::wrapper_log;
-
-/// See [`skip_low_ids`].
-const FIRST_PROGRAM_ID: i32 = 100;
 
 pub(super) fn run(args: &WatchdogArgs) -> ! {
     let Err(error) = start_and_guard(args);
@@ -49,7 +46,7 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
     let (started, main) = mpsc::channel();
     let (reports, is_filtered) = (wrapper.try_clone().ok(), args.scheduling.filter.is_some());
     std::thread::Builder::new().spawn(move || main.recv().map(|main| reap(main, reports, is_filtered)))?;
-    skip_low_ids();
+    ids::skip_to_program();
     let main = processes::child(&args.command, &args.scheduling).process_group(args.group).spawn()?;
     let main = Pid::from_child(&main);
 
@@ -70,13 +67,6 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
         }
         std::thread::sleep(if is_denied { TICK * 10 } else { Duration::from_millis(1) });
     }
-}
-
-/// A lock file such as PostgreSQL's names the program's ID in its previous container, and the program refuses to start while that ID
-/// exists. In a new container, the threads of the wrapper and of this process have the first IDs, so no program gets one of those.
-fn skip_low_ids() {
-    let next_id = || std::thread::Builder::new().spawn(rustix::thread::gettid).ok()?.join().ok();
-    while next_id().is_some_and(|id| id.as_raw_pid() < FIRST_PROGRAM_ID) {}
 }
 
 /// Returns when the program must be killed. `reaper` starts the thread that waits for the children.
