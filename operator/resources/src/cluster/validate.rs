@@ -9,7 +9,6 @@ mod env;
 mod files;
 mod parts;
 mod ports;
-mod routes;
 mod singleton;
 mod volumes;
 
@@ -19,8 +18,8 @@ use outrigger_settings::{APP_PORT, CLIENT_PORT, flags, parse};
 use serde_json::Value;
 
 pub use self::files::Files;
+pub use self::files::routes::{Route, routed_leader_service, routes};
 pub use self::parts::{Part, describe, disables};
-pub use self::routes::{Route, routed_leader_service, routes};
 pub use self::singleton::{Action, PreStop, Probe, Singleton};
 pub use self::volumes::WantedVolumes;
 use super::facts::Repair;

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{CaptureError, DirectoryError};
 use crate::monitor::Monitor;
-use crate::place::Placement;
 use crate::scope::{OWN, Scope};
 use crate::sqlite;
 use crate::staging::Staging;
@@ -163,7 +162,7 @@ impl Directory {
             Some(self.scope.root.join(format!("{REPLACED}-{number}"))).filter(|path| !path.exists())
         };
         let aside = (1..u32::MAX).find_map(unused).filter(|_| sets_aside);
-        Placement { scope: &self.scope, staging: &staging, loaded, aside: aside.clone() }.carry_out()?;
+        staging.place(&self.scope, loaded, aside.clone())?;
         let paths: Vec<PathBuf> = loaded.names.walk(ROOT).into_iter().map(|(path, _)| path).collect();
         sqlite::adopt_journals(&self.scope.root, &paths)?;
         Ok(aside.filter(|aside| aside.exists()))

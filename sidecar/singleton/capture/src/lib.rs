@@ -12,14 +12,12 @@ mod filter;
 mod monitor;
 mod mutant;
 mod namespace;
-mod place;
 mod scope;
 mod shells;
 mod sockets;
 mod spool;
 pub mod sqlite;
 mod staging;
-mod survey;
 #[cfg(test)]
 mod tests;
 mod threads;

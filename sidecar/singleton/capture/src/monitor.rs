@@ -4,6 +4,7 @@
 //! are under way, and takes the changes.
 
 mod calls;
+mod survey;
 mod writes;
 
 use std::collections::{HashMap, HashSet};
@@ -16,12 +17,12 @@ use outrigger_files::{Changes, Inode, WatchId};
 use outrigger_seccomp::{Listener, Notification};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::survey::Written;
 use self::writes::Writes;
 use crate::error::CaptureError;
 use crate::filter::Handover;
 use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
-use crate::survey::{self, Written};
 use crate::threads::inode_of;
 use crate::watcher::Watcher;
 

@@ -2,6 +2,8 @@
 //!
 //! Nothing else is touched until the state has been verified, and no stored name is used as a path before that.
 
+mod place;
+
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
@@ -10,9 +12,9 @@ use std::path::{Path, PathBuf};
 use outrigger_files::{Kind, Loaded, Patch, ROOT};
 use outrigger_settings::files::Ignore;
 
+use self::place::Placement;
 use crate::contents::{Part, Source};
 use crate::error::DirectoryError;
-use crate::place::Placement;
 use crate::scope::{OWN, Scope};
 use crate::sqlite;
 
@@ -60,11 +62,21 @@ impl Staging {
     pub fn export(mut self, root: &Path, loaded: &Loaded) -> Result<(), DirectoryError> {
         let scope = Scope::new(root, Ignore::default()).map_err(DirectoryError::io(root))?;
         self.complete(loaded)?;
-        Placement { scope: &scope, staging: &self, loaded, aside: None }.carry_out()?;
+        self.place(&scope, loaded, None)?;
         drop(self);
         fs::remove_dir(root.join(OWN)).map_err(DirectoryError::io(root))?;
         let paths: Vec<PathBuf> = loaded.names.walk(ROOT).into_iter().map(|(path, _)| path).collect();
         sqlite::recover_all(root, &paths)
+    }
+
+    /// Brings a directory to the completed state. The files that differ go to `aside`, if it is given.
+    pub(crate) fn place(
+        &self,
+        scope: &Scope,
+        loaded: &Loaded,
+        aside: Option<PathBuf>,
+    ) -> Result<(), DirectoryError> {
+        Placement { scope, staging: self, loaded, aside }.carry_out()
     }
 
     /// Gives each file its length.
@@ -98,7 +110,7 @@ impl Staging {
         Ok(())
     }
 
-    pub(crate) fn path(&self, file: u64) -> PathBuf {
+    fn path(&self, file: u64) -> PathBuf {
         self.directory.join(file.to_string())
     }
 

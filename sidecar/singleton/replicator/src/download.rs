@@ -7,8 +7,8 @@ use outrigger_files::{Keys, Loaded, Loader, Patch};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 
-use crate::error::FilesError;
-use crate::keyspace::{Failure, FailureKind, Keyspace};
+use crate::error::{Failure, FailureKind, FilesError};
+use crate::keyspace::Keyspace;
 use crate::random_origin;
 use crate::store::{OnFailure, Store, below, pause_after};
 

@@ -7,8 +7,6 @@ use outrigger_capture::{CaptureError, DirectoryError, FilterError};
 use outrigger_files::{LimitError, LoadError, Refusal, Superseded};
 use outrigger_gate::ListenError;
 
-use crate::keyspace::Failure;
-
 /// Why a singleton's files cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
@@ -75,4 +73,27 @@ pub enum FilesError {
         "the files cannot be served ({0}): check the limits of open files and processes, and the volume's free space"
     )]
     System(#[from] io::Error),
+}
+
+/// Why one attempt has failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct Failure {
+    /// What that means for another attempt.
+    pub kind: FailureKind,
+    /// The error, with its remedy.
+    pub error: Box<dyn std::error::Error + Send + Sync>,
+}
+
+/// What a failure means for another attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// It may succeed without a person's doing.
+    Temporary,
+    /// The member rejects the user.
+    Denied,
+    /// The revision is compacted.
+    Compacted,
+    /// Anything else.
+    Other,
 }

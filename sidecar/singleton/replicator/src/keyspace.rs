@@ -3,30 +3,7 @@
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 
-use crate::error::FilesError;
-
-/// Why one attempt has failed.
-#[derive(Debug, thiserror::Error)]
-#[error("{error}")]
-pub struct Failure {
-    /// What that means for another attempt.
-    pub kind: FailureKind,
-    /// The error, with its remedy.
-    pub error: Box<dyn std::error::Error + Send + Sync>,
-}
-
-/// What a failure means for another attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureKind {
-    /// It may succeed without a person's doing.
-    Temporary,
-    /// The member rejects the user.
-    Denied,
-    /// The revision is compacted.
-    Compacted,
-    /// Anything else.
-    Other,
-}
+use crate::error::{Failure, FilesError};
 
 /// Requests of etcd's API. Each method makes one attempt, and after a failure the next one may go to another member.
 pub trait Keyspace: Clone + Send + Sync + 'static {

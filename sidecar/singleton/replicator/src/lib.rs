@@ -17,9 +17,9 @@ mod store;
 
 pub use candidate::{Files, Options};
 pub use download::{Download, Downloaded};
-pub use error::FilesError;
+pub use error::{Failure, FailureKind, FilesError};
 pub use import::import;
-pub use keyspace::{Failure, FailureKind, Keyspace};
+pub use keyspace::Keyspace;
 pub use session::{Session, Stage};
 pub use status::Status;
 pub use store::{OnFailure, Store, compare, give_up_after, put};

@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use crate::candidate::Files;
 use crate::download::Downloaded;
-use crate::error::FilesError;
-use crate::keyspace::{Failure, Keyspace};
+use crate::error::{Failure, FilesError};
+use crate::keyspace::Keyspace;
 use crate::store::Store;
 
 const IMPORT_PAUSE: Duration = Duration::from_millis(200);

@@ -6,8 +6,8 @@
 use outrigger_files::{ALL_FILES, Head, Keys, LimitError, Tree, Writer};
 use outrigger_proto::etcdserverpb as pb;
 
-use crate::error::FilesError;
-use crate::keyspace::{Failure, FailureKind, Keyspace};
+use crate::error::{Failure, FailureKind, FilesError};
+use crate::keyspace::Keyspace;
 use crate::store::{OnFailure, Store, below};
 
 /// A writer reserves a 64th of the quota more than it needs, but at most this much.

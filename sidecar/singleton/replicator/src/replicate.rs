@@ -14,8 +14,8 @@ use outrigger_settings::files::Upgrade;
 use tokio::time::{sleep, timeout};
 
 use crate::candidate::Files;
-use crate::error::FilesError;
-use crate::keyspace::{Failure, Keyspace};
+use crate::error::{Failure, FilesError};
+use crate::keyspace::Keyspace;
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
 use crate::store::{Store, below, is_earlier, name_of};

@@ -12,8 +12,8 @@ use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
 use pb::response_op::Response;
 
-use crate::error::FilesError;
-use crate::keyspace::{Failure, FailureKind, Keyspace};
+use crate::error::{Failure, FailureKind, FilesError};
+use crate::keyspace::Keyspace;
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 

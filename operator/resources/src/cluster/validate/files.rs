@@ -1,10 +1,12 @@
 //! Reads `spec.singleton.files`: the directory to store, and the routes to the program.
 
+pub(super) mod routes;
+
 use outrigger_settings::files::Ignore;
 use serde_json::Value;
 
+use self::routes::Route;
 use super::Invalid;
-use super::routes::{self, Route};
 use crate::crd::singleton_files::FilesSpec;
 use crate::crd::{RaftClusterSpec, quantity};
 

@@ -12,22 +12,22 @@ use std::path::{Path, PathBuf};
 use outrigger_files::{CHUNK_BYTES, Entry, Kind, Loaded, Name, ROOT};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
 
+use super::Staging;
 use crate::error::DirectoryError;
 use crate::scope::Scope;
-use crate::staging::Staging;
 
 const NANOS: i64 = 1_000_000_000;
 
-pub(crate) struct Placement<'a> {
-    pub(crate) scope: &'a Scope,
-    pub(crate) staging: &'a Staging,
-    pub(crate) loaded: &'a Loaded,
+pub(super) struct Placement<'a> {
+    pub(super) scope: &'a Scope,
+    pub(super) staging: &'a Staging,
+    pub(super) loaded: &'a Loaded,
     /// Where the files go that would otherwise be removed.
-    pub(crate) aside: Option<PathBuf>,
+    pub(super) aside: Option<PathBuf>,
 }
 
 impl Placement<'_> {
-    pub(crate) fn carry_out(&self) -> Result<(), DirectoryError> {
+    pub(super) fn carry_out(&self) -> Result<(), DirectoryError> {
         let root = &self.scope.root;
         self.remove_others(Path::new(""), Some(ROOT)).map_err(DirectoryError::io(root))?;
         let paths = self.loaded.names.walk(ROOT);

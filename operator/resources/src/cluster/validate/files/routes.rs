@@ -10,8 +10,8 @@ use outrigger_settings::{CLIENT_PORT, HTTP_PORT, PEER_PORT};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::files::{list, running_containers};
-use super::ports::port_number;
+use super::{list, running_containers};
+use crate::cluster::validate::ports::port_number;
 use crate::crd::RaftClusterSpec;
 use crate::crd::leader_service::{LeaderServicePort, LeaderServiceSpec};
 use crate::crd::singleton_files::{FilesSpec, gate_port_name};

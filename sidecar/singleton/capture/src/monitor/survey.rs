@@ -12,7 +12,7 @@ use outrigger_files::Inode;
 use procfs::FromBufRead as _;
 use procfs::process::{MMPermissions, MMapPath, MemoryMaps};
 
-use crate::monitor::Monitor;
+use super::Monitor;
 use crate::sockets::Diagnostics;
 use crate::sqlite;
 use crate::threads::{Thread, inode_of};
@@ -61,7 +61,7 @@ impl Written {
 }
 
 /// Surveys the program until its run has ended.
-pub(crate) fn repeat(monitor: &Weak<Monitor>) {
+pub(super) fn repeat(monitor: &Weak<Monitor>) {
     let diagnostics = Diagnostics::new();
     let mut external = HashSet::new();
     for number in 1.. {
