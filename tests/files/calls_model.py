@@ -114,6 +114,8 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
     for revision in range(first, max(sent) + 1):
         words = ["files", "export", f"--election=calls-{seed}", f"--rev={revision}", export]
         subprocess.run([outrigger, f"--endpoint={endpoint}", "--timeout=60s", *words], check=True, capture_output=True)
+        prepared = export / "shared"
+        assert prepared.exists() and prepared.stat().st_size, f"seed {seed}: revision {revision} lacks a change that preceded the first output"
         possible: Intervals = [(earliest, math.inf)]
         for actor, known in enumerate(states):
             own = known.get(calls.digest(export, actor))
