@@ -209,9 +209,9 @@ class Gitea(Program):
 
 
 class Redis(Program):
-    """With the default `appendfsync everysec`, Redis responds before it writes while a sync is running, which no storage can make safe."""
+    """By default Redis responds before it writes while a sync of its log is running, so it depends on a sync that returns at once."""
 
-    options = ("--appendfsync", "no")
+    options = ()
 
     def server(self, directory, ip, port):
         # The official image turns off the protected mode too.
@@ -243,7 +243,7 @@ class Redis(Program):
 
 
 class RedisAlways(Redis):
-    """With this setting Redis also syncs before it responds."""
+    """With this setting Redis always writes before it responds."""
 
     options = ("--appendfsync", "always")
 

@@ -30,7 +30,7 @@ def run_model(site, member, seed, script="calls_model.py", arguments=("400",), p
 
 @pytest.mark.gate
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
-def test_outgoing_traffic_and_a_sync_wait_for_earlier_changes_but_the_programs_own_sockets_do_not(start, kind):
+def test_outgoing_traffic_waits_for_earlier_changes_but_the_programs_own_sockets_do_not(start, kind):
     hosts, host = start(SOCKET, is_linked=True)
     client = Client(hosts.leader())
     with socket.socket(type=kind) as peer:
@@ -53,25 +53,40 @@ def test_outgoing_traffic_and_a_sync_wait_for_earlier_changes_but_the_programs_o
             return client.socket.recv(3) and has_passed
 
         until("a send to the program itself to pass", is_own_socket_free)
-        syncer = Client(host).do("")
         host.link.requests.clear()
         client.send(write("b") + "\nout.send(b'sent')")
-        syncer.send("file = open('c', 'w'); os.fsync(file.fileno()); os.mknod('../synced')")
-        until("the changes", lambda: (host.directory / "b").exists() and (host.directory / "c").exists())
+        until("the change", (host.directory / "b").exists)
         receiver.setblocking(False)
 
         def nothing_has_left():
             with pytest.raises(BlockingIOError):
                 receiver.recv(4)
-            return not (host.directory.parent / "synced").exists()
+            return True
 
         holds("no output", nothing_has_left, 1)
         assert hook("ask", host.socket, "live", "--", "false").returncode == 0, "a liveness probe counts although the program is held"
         host.link.heal()
         receiver.settimeout(PATIENCE_SECONDS)
-        assert receiver.recv(4) == b"sent" and syncer.socket.recv(3) == b"ok\n"
-        assert {"b", "c"} <= {file.name for file in hosts.export().iterdir()}
+        assert receiver.recv(4) == b"sent" and (hosts.export() / "b").exists()
         until("the liveness probe to count", lambda: hook("ask", host.socket, "live", "--", "false").returncode)
+
+
+@needs_root
+@pytest.mark.gate
+def test_a_sync_waits_if_the_program_can_remove_its_input_from_another_volume(start, site):
+    hosts, host = start(is_linked=True)
+    inbox = site.folder / "inbox"
+    inbox.mkdir()
+    (inbox / "job").touch()
+    restart(hosts, host, prefix=["unshare", "--mount", "sh", "-c", 'mount --bind "$0" "$0" && exec "$@"', inbox])
+    client = Client(host).do("")
+    host.link.requests.clear()
+    client.send("file = open('job', 'w'); os.fsync(file.fileno()); os.remove('../inbox/job')")
+    until("the change", (host.directory / "job").exists)
+    holds("the input to stay", (inbox / "job").exists, 1)
+    host.link.heal()
+    until("the input to be removed", lambda: not (inbox / "job").exists())
+    assert (hosts.export() / "job").exists()
 
 
 def test_a_held_send_fails_if_its_changes_will_never_be_stored(start):

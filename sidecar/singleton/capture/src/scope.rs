@@ -12,6 +12,29 @@ use crate::sqlite;
 
 /// The wrapper's subdirectory.
 pub(crate) const OWN: &str = ".outrigger";
+/// File systems that keep nothing when their node is lost. Any other one may.
+const TRANSIENT: [&str; 20] = [
+    "autofs",
+    "binfmt_misc",
+    "bpf",
+    "cgroup",
+    "cgroup2",
+    "configfs",
+    "debugfs",
+    "devpts",
+    "devtmpfs",
+    "efivarfs",
+    "fusectl",
+    "hugetlbfs",
+    "mqueue",
+    "proc",
+    "pstore",
+    "securityfs",
+    "selinuxfs",
+    "sysfs",
+    "tmpfs",
+    "tracefs",
+];
 
 /// Which paths of a directory are stored.
 #[derive(Clone, Debug)]
@@ -20,6 +43,8 @@ pub(crate) struct Scope {
     pub(crate) ignore: Ignore,
     /// Paths that belong to somebody else: other volumes that are mounted below the root, and those of the wrapper and of ext4.
     reserved: Vec<PathBuf>,
+    /// The program can write to a volume that may outlive its node.
+    pub(crate) has_other_volume: bool,
 }
 
 impl Scope {
@@ -33,7 +58,8 @@ impl Scope {
             .filter(|path| path.parent().is_some())
             .chain([OWN, "lost+found"].map(PathBuf::from))
             .collect();
-        Ok(Self { root, ignore, reserved })
+        let has_other_volume = other_volumes(&table, &root).any(|mount_point| mount_point.is_dir());
+        Ok(Self { root, ignore, reserved, has_other_volume })
     }
 
     /// Whether a path in a stored directory is neither stored nor replaced.
@@ -66,6 +92,19 @@ impl Scope {
     }
 }
 
+/// The writable mounts of `/proc/self/mountinfo` that the root is not on, without the transient ones and a pod's emptyDirs.
+fn other_volumes(table: &[u8], root: &Path) -> impl Iterator<Item = PathBuf> {
+    table.split(|byte| *byte == b'\n').filter_map(move |line| {
+        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+        let [_, _, _, source, mount_point, options, rest @ ..] = fields.as_slice() else { return None };
+        let kind = rest.iter().skip_while(|field| **field != b"-").nth(1)?;
+        let is_transient = TRANSIENT.iter().any(|name| name.as_bytes() == *kind)
+            || unescape(source).iter().any(|name| name == "kubernetes.io~empty-dir");
+        Some(unescape(mount_point))
+            .filter(|path| options.starts_with(b"rw") && !is_transient && !root.starts_with(path))
+    })
+}
+
 /// The kernel writes a space, a tab, a newline and a backslash in octal.
 fn unescape(mount_point: &[u8]) -> PathBuf {
     let mut parts = mount_point.split(|byte| *byte == b'\\');
@@ -75,4 +114,23 @@ fn unescape(mount_point: &[u8]) -> PathBuf {
         path.extend(rest);
     }
     OsStr::from_bytes(&path).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_writable_volume_that_may_outlive_the_node_is_another_one() {
+        let table = b"1 0 0:9 / / rw - overlay overlay rw
+2 1 0:5 / /dev/shm rw,nosuid shared:2 - tmpfs shm rw
+3 1 8:1 /pods/u/volumes/kubernetes.io~empty-dir/data /data rw - ext4 /dev/sda1 rw
+4 1 8:1 /pods/u/volumes/kubernetes.io~empty-dir/tmp /tmp rw - ext4 /dev/sda1 rw
+5 1 8:1 /pods/u/volumes/kubernetes.io~configmap/c /config ro - ext4 /dev/sda1 rw
+6 1 8:1 /local-path/pvc-1 /local rw - ext4 /dev/sda1 rw
+7 1 0:7 / /data/in\\040box rw master:1 - nfs4 host:/ rw
+";
+        let found: Vec<PathBuf> = other_volumes(table, Path::new("/data")).collect();
+        assert_eq!(found, ["/local", "/data/in box"].map(Path::new));
+    }
 }

@@ -69,7 +69,7 @@ impl Monitor {
                 state.opaque = Some(thread.0);
                 Verdict::AfterStore(Response::Continue, EIO)
             }
-            None => Verdict::AfterStore(Response::Continue, EIO),
+            None => self.judge_sync(Response::Continue),
         };
         match verdict {
             Verdict::AfterStore(response, error) if !self.is_quiet_in(&state) => {
@@ -115,11 +115,11 @@ impl Monitor {
                 self.begin_write(state, notification, fd, target);
                 Verdict::Respond(Response::Continue)
             }
-            // The quorum takes the disk's place. A program may remove its input elsewhere once a sync has returned, so it waits.
+            // The quorum takes the disk's place.
             Call::Sync { .. }
                 if thread.path(fd).is_ok_and(|path| self.scope.stores(&path, target.is_dir())) =>
             {
-                Verdict::AfterStore(Response::Succeed, EIO)
+                self.judge_sync(Response::Succeed)
             }
             Call::Sync { .. } => {
                 state.written.note_sync(inode_of(target));
@@ -135,6 +135,15 @@ impl Monitor {
             Call::Write { .. } | Call::Truncate { .. } | Call::Map { .. } | Call::SyncAll => {
                 Verdict::Respond(Response::Continue)
             }
+        }
+    }
+
+    /// A program may remove its input from another volume once a sync has returned. Without one, only its output can tell of the sync.
+    fn judge_sync(&self, response: Response) -> Verdict {
+        if self.scope.has_other_volume {
+            Verdict::AfterStore(response, EIO)
+        } else {
+            Verdict::Respond(response)
         }
     }
 
