@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 const BLOCK: i32 = 256;
-/// The gap between the two leaves room for the threads that follow the first.
+/// The wrapper starts several threads after it has reached `OWN`, so `PROGRAM` begins well above it.
 const OWN: Range<i32> = 0..32;
 const PROGRAM: Range<i32> = 64..96;
 

@@ -138,7 +138,7 @@ impl Monitor {
         }
     }
 
-    /// A program may remove its input from another volume once a sync has returned. Without one, only its output can tell of the sync.
+    /// A program may remove its input from another volume once a sync has returned. If there is no such volume, the sync need not wait.
     fn judge_sync(&self, response: Response) -> Verdict {
         if self.scope.has_other_volume {
             Verdict::AfterStore(response, EIO)
@@ -147,7 +147,7 @@ impl Monitor {
         }
     }
 
-    /// If this is wrongly false, because the file has been moved since, the write counts as one from outside the filter.
+    /// The result is cached. If the file has been moved into the directory since, its writes count as writes from outside the filter.
     fn may_be_stored(&self, state: &mut State, thread: Thread, fd: i32, target: &Metadata) -> bool {
         let inode = inode_of(target);
         let is_unstored = state.written.is_unstored(inode).unwrap_or_else(|| {

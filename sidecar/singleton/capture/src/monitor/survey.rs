@@ -88,7 +88,7 @@ pub(super) fn repeat(monitor: &Weak<Monitor>) {
     }
 }
 
-/// A survey can miss a mapping that is just being made, or a process that is just being forked. So it takes two to end one.
+/// A survey can miss a mapping that is just being made, or a process that is just being forked. So a mapping is forgotten only after several surveys have missed it.
 fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
     let mut found = HashSet::new();
     let mut is_complete = true;
@@ -158,7 +158,7 @@ fn sockets_of(processes: &[u32]) -> HashSet<u64> {
     processes.iter().flat_map(of_process).collect()
 }
 
-/// The suspects whose other end is among the program's own sockets.
+/// The sockets among `suspects` whose other end is among the program's own sockets.
 fn internal_among(suspects: &HashSet<u64>, own: &HashSet<u64>, diagnostics: &Diagnostics) -> HashSet<u64> {
     let has_own_peer = |socket: &u64| diagnostics.unix_peer(*socket).is_some_and(|peer| own.contains(&peer));
     let mut internal: HashSet<u64> = suspects.iter().copied().filter(has_own_peer).collect();

@@ -19,7 +19,7 @@ pub(super) struct Write<'a> {
     pub(super) thread: Thread,
     pub(super) fd: i32,
     pub(super) target: &'a Metadata,
-    /// Otherwise the file is compared in full, so the range is not needed.
+    /// The file's events are counted. If they are not, the file is compared in full, and no range is needed.
     pub(super) is_counted: bool,
 }
 
@@ -31,7 +31,7 @@ struct Unfinished {
     /// How far it may advance a position that it shares with other threads.
     advance: u64,
     is_counted: bool,
-    /// Until then, the thread may be asleep at the call's beginning.
+    /// The wrapper has responded to the call. Before that, a sleeping thread may still be waiting for the response.
     is_released: bool,
 }
 
@@ -39,7 +39,7 @@ struct Unfinished {
 pub(super) struct Writes {
     unfinished: HashMap<Thread, Unfinished>,
     accounts: HashMap<Thread, File>,
-    /// How many have begun.
+    /// How many writes have begun.
     pub(super) count: u64,
     /// About how much they have written since the changes were last taken.
     pub(super) unread_bytes: u64,
@@ -75,7 +75,7 @@ impl Writes {
             }
             Call::Sync { .. } | Call::SyncAll | Call::Map { .. } => {}
         }
-        // The range of a file that is counted from the next call on would be incomplete.
+        // This call records no range if the file is not counted, so the file must be compared in full.
         changes.is_unknown |= !is_counted;
         self.count += 1;
         self.unfinished.insert(thread, unfinished);
