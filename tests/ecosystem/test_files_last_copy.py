@@ -1,6 +1,7 @@
 """No run destroys the last copy of the files, starts on less than was acknowledged, or takes what another candidate needs."""
 
 import json
+import shutil
 import signal
 import tarfile
 from pathlib import Path
@@ -106,6 +107,35 @@ def test_two_elections_together_stay_within_the_quota(start):
     assert "other elections have 3" in blocked(second)
     one.do(write("small")).do("os.remove('big')")
     assert two.socket.recv(3) == b"ok\n" and not hosts.members[0].call("maintenance/alarm").get("alarms")
+
+
+@pytest.mark.gate
+def test_a_program_that_waits_for_an_import_starts_only_on_files_of_its_own_cluster(start, site):
+    hosts, host = start(SOCKET, "--files-owner=rehearsal")
+    Client(hosts.leader()).do(write("page", "'rehearsal'"))
+
+    def recreate(owner):
+        stop(host)
+        shutil.rmtree(host.directory)
+        host.flags = [SOCKET, "--ttl=60", "--wait-for-import", f"--files-owner={owner}"]
+        host.start()
+
+    recreate("real")
+    assert "last changed less than 2m ago" in blocked(host) and not host.program_pid()
+    (site.folder / "old").mkdir()
+    (site.folder / "old/page").write_text("real")
+    hosts.files("import", site.folder / "old", "--replace", "--files-owner=real")
+    Client(hosts.leader()).do("assert open('page').read() == 'real'")
+
+    recreate("reapplied")
+    assert "outrigger files accept" in blocked(host) and not host.program_pid()
+    assert "kubectl exec" in hosts.files("accept", code=2).error
+    hosts.files("accept", "--files-owner=reapplied")
+    Client(hosts.leader()).do("assert open('page').read() == 'real'")
+
+    hosts.outrigger("del", f"{PREFIX}owner")
+    until("the mark", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}owner")).get("kvs"))
+    Client(restart(hosts, host)).do("assert open('page').read() == 'real'")
 
 
 def test_format_1_is_converted_only_when_no_earlier_wrapper_is_a_candidate_and_survives_a_kill(start):

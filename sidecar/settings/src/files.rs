@@ -7,6 +7,9 @@ use std::path::Path;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use serde::{Deserialize, Serialize};
 
+/// The variable that names the RaftCluster whose files these are. It is no flag, because a pinned sidecar image may not know it.
+pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
+
 /// The state of the files, as the wrapper that leads sees it. It responds with this to [`Directive::ReportFiles`].
 ///
 /// The report does not pass through the keyspace, which accepts no write when the quota is full or the quorum is lost.

@@ -14,6 +14,17 @@ pub use progress::Progress;
 pub use table::{table, table_with_gap};
 pub use throttle::LogThrottle;
 
+/// A number of seconds as `kubectl` writes an age.
+#[must_use]
+pub fn age(seconds: i64) -> String {
+    match seconds {
+        ..120 => format!("{}s", seconds.max(0)),
+        120..7_200 => format!("{}m", seconds / 60),
+        7_200..172_800 => format!("{}h", seconds / 3_600),
+        172_800.. => format!("{}d", seconds / 86_400),
+    }
+}
+
 /// The error and its causes in one line, from the outside in. A cause that repeats what is there already is left out: some libraries
 /// print their cause's text within their own.
 #[must_use]
@@ -73,6 +84,13 @@ mod tests {
         let cause = |text| Some(Box::new(Failure(text, None)));
         assert_eq!(error_chain(&Failure("reading x", cause("no such file"))), "reading x: no such file");
         assert_eq!(error_chain(&Failure("reading x: gone", cause("gone"))), "reading x: gone");
+    }
+
+    #[test]
+    fn ages_are_short() {
+        for (seconds, wanted) in [(-1, "0s"), (119, "119s"), (120, "2m"), (7_200, "2h"), (172_800, "2d")] {
+            assert_eq!(age(seconds), wanted);
+        }
     }
 
     #[test]

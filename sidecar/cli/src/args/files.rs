@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use outrigger_gate::Route;
+use outrigger_settings::files::OWNER_VARIABLE;
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -30,6 +31,9 @@ pub(crate) struct StoredArgs {
     /// If no files are stored, wait for `outrigger files import` instead of starting with none
     #[arg(long, requires = "files")]
     pub(crate) wait_for_import: bool,
+    /// The mark of the pod's RaftCluster
+    #[arg(long, hide = true, env = OWNER_VARIABLE)]
+    pub(crate) files_owner: Option<String>,
     /// Names the program's version, so that the revision before an upgrade is recorded
     #[arg(long, hide = true, requires = "files")]
     pub(crate) program_version: Option<String>,
@@ -49,6 +53,8 @@ pub(crate) enum FilesVerb {
     },
     /// Store the files of a program that is stopped
     Import(ImportArgs),
+    /// Let a RaftCluster with waitForImport start on the files that a deleted one has left
+    Accept(ElectionArg),
 }
 
 #[derive(Debug, Args)]
@@ -56,6 +62,9 @@ pub(crate) struct ElectionArg {
     /// The name that was given to `outrigger elect`. The default is that of a RaftCluster's singleton
     #[arg(long, value_name = "NAME", default_value = ELECTION, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) election: String,
+    /// The mark of the pod's RaftCluster
+    #[arg(long, hide = true, env = OWNER_VARIABLE)]
+    pub(crate) files_owner: Option<String>,
 }
 
 #[derive(Debug, Args)]

@@ -34,6 +34,7 @@ pub(super) async fn import(
 ) -> Result<(), CliError> {
     let ignore = ignore(&args.ignore)?;
     let mut store = Store::new(Members::new(endpoints), &args.of.election);
+    store.owner.clone_from(&args.of.files_owner);
     let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;
     let unpacked = work.path().join("files");

@@ -7,13 +7,14 @@ mod members;
 
 use std::sync::Arc;
 
-use outrigger_replicator::{FilesError, Options};
+use outrigger_files::Head;
+use outrigger_replicator::{FilesError, Options, Store};
 use outrigger_settings::files::Ignore;
 
 pub(crate) use self::export::Export;
 use self::members::Members;
 use crate::args::elect::ElectArgs;
-use crate::args::files::FilesVerb;
+use crate::args::files::{ElectionArg, FilesVerb};
 use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::output::Output;
@@ -33,6 +34,7 @@ pub(crate) fn of_candidate(args: &ElectArgs, endpoints: &Endpoints) -> Result<Op
         routes: args.stored.gate.clone(),
         is_gate_only: args.stored.gate_only,
         waits_for_import: args.stored.wait_for_import,
+        owner: args.stored.files_owner.clone(),
         program_version: args.stored.program_version.clone(),
         log: crate::wrapper_log::log,
     };
@@ -45,6 +47,7 @@ pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Out
             FilesVerb::Status(of) => export::status(endpoints, &of.election, output).await,
             FilesVerb::Export { to, rev } => export::export(endpoints, &to, rev).await,
             FilesVerb::Import(args) => import::import(endpoints, &args, output).await,
+            FilesVerb::Accept(of) => accept(endpoints, of, output).await,
         }
     };
     // Dropping the command removes its temporary files.
@@ -53,6 +56,14 @@ pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Out
         Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Incomplete("interrupted: run the command again".to_owned())),
         done = command => done,
     }
+}
+
+async fn accept(endpoints: &Endpoints, of: ElectionArg, output: &mut Output) -> Result<(), CliError> {
+    let outside = "this command belongs to no RaftCluster that waits for it: run it with `kubectl exec POD -c outrigger-sidecar`";
+    let mut store = Store::new(Members::new(endpoints), &of.election);
+    store.owner = Some(of.files_owner.ok_or_else(|| CliError::Usage(outside.to_owned()))?);
+    let Head { count, bytes, .. } = store.accept().await.map_err(failed)?;
+    Ok(output.line(&format!("accepted {count} entries, {bytes} bytes"))?)
 }
 
 fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {

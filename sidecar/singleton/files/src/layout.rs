@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `head` | [`Head`], as JSON |
 //! | `import` | Empty. It exists, with a lease, while an import runs |
+//! | `owner` | On Kubernetes, the mark of the RaftCluster that has stored, imported or accepted the files |
 //! | `state/GENERATION/chunk/FILE/INDEX/CUT` | A [record](crate::record) with 128 KiB of a file. Index 0 has its entry too |
 //! | `state/GENERATION/log/CUT/PART` | A record with the small changes of a cut |
 //! | `versions` | The latest versions of the program, as JSON |
@@ -95,6 +96,12 @@ impl Keys {
     #[must_use]
     pub fn import(&self) -> String {
         format!("{}import", self.prefix)
+    }
+
+    /// The key that says whose files these are.
+    #[must_use]
+    pub fn owner(&self) -> String {
+        format!("{}owner", self.prefix)
     }
 
     /// The key that lists the program's versions.

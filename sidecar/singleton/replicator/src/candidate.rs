@@ -36,8 +36,10 @@ pub struct Options {
     pub routes: Vec<Route>,
     /// The program runs without the filter.
     pub is_gate_only: bool,
-    /// While nothing is stored, the program does not start.
+    /// While nothing is stored, or only the files of another owner, the program does not start.
     pub waits_for_import: bool,
+    /// See [`Store::owner`].
+    pub owner: Option<String>,
     /// The revision before the first run of each version is recorded.
     pub program_version: Option<String>,
     /// Writes a line of the wrapper's log.
@@ -73,7 +75,7 @@ impl<K: Keyspace> Files<K> {
             status: Status::new(options.log),
             has_no_new_privs,
             directory: Directory::claim(root, election, ignore.clone(), *is_disposable)?,
-            store: Store::new(keyspace, election),
+            store: Store { owner: options.owner.clone(), ..Store::new(keyspace, election) },
             options,
             wanted: Arc::default(),
             spare: Mutex::default(),

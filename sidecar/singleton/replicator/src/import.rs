@@ -62,6 +62,7 @@ pub async fn import<K: Keyspace>(
     let mut cut = Cut::at(unix_time());
     store.advance(writer, &mut cut, capture, on_failure).await?;
     store.advance(writer, &mut cut, capture, on_failure).await?;
+    store.claim(on_failure).await?;
     store.return_surplus(writer, &mut capture.tree, quota, on_failure).await?;
     Ok(had_files)
 }

@@ -8,6 +8,7 @@ mod download;
 mod error;
 mod import;
 mod keyspace;
+mod owner;
 mod prepare;
 mod quota;
 mod replicate;

@@ -12,6 +12,7 @@ use crate::candidate::Files;
 use crate::download::Downloaded;
 use crate::error::{Failure, FilesError};
 use crate::keyspace::Keyspace;
+use crate::owner::foreign_files;
 use crate::store::Store;
 
 const IMPORT_PAUSE: Duration = Duration::from_millis(200);
@@ -50,6 +51,16 @@ impl<K: Keyspace> Files<K> {
             {
                 store.check_candidates(&mut on_failure).await?;
             }
+            let stored =
+                head.as_ref().and_then(|head| Head::parse(&head.value).ok()).filter(|head| head.cut > 0);
+            if let Some(stored) = stored.filter(|_| self.options.waits_for_import)
+                && !store.is_owner(&mut on_failure).await?
+            {
+                self.status.block(&foreign_files(&stored));
+                sleep(IMPORT_PAUSE).await;
+                continue;
+            }
+            store.claim(&mut on_failure).await?;
             let downloaded = store.download(0, self.directory.root(), &mut on_failure).await;
             match downloaded
                 .and_then(|(downloaded, head_revision)| self.place(downloaded, head_revision, cluster))

@@ -208,6 +208,8 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         if !self.check_fence().await? {
             return Ok(());
         }
+        // If another client has deleted the mark, the next run would wait for an import.
+        drop(self.store.claim(&mut Err).await);
         if counted.count.unsigned_abs() != self.capture.tree.key_count() {
             return self.store_again().await;
         }

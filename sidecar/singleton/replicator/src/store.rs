@@ -27,13 +27,15 @@ pub struct Store<K> {
     pub keyspace: K,
     /// The names of the keys.
     pub keys: Keys,
+    /// The mark of the RaftCluster that this client belongs to.
+    pub owner: Option<String>,
     pub(crate) election: String,
 }
 
 impl<K: Keyspace> Store<K> {
     /// It sends nothing yet.
     pub fn new(keyspace: K, election: &str) -> Self {
-        Self { keyspace, keys: Keys::of(election), election: election.to_owned() }
+        Self { keyspace, keys: Keys::of(election), owner: None, election: election.to_owned() }
     }
 
     /// Repeats a request that may be applied more than once.
