@@ -75,8 +75,8 @@ pub struct Operate {
     /// has mutual TLS either way.
     #[arg(long, env = "OUTRIGGER_NO_NETWORK_POLICIES")]
     pub no_network_policies: bool,
-    /// Who can connect to a new cluster without spec.access: Open, Namespace or Pod. Existing clusters keep their default.
-    #[arg(long, env = "OUTRIGGER_DEFAULT_ACCESS", default_value = "Open", value_parser = default_access, value_name = "SCOPE")]
+    /// The scope of a cluster that has spec.auth, and neither spec.access nor an application: Namespace or Pod.
+    #[arg(long, env = "OUTRIGGER_DEFAULT_ACCESS", default_value = "Namespace", value_parser = default_access, value_name = "SCOPE")]
     pub default_access: AccessScope,
     /// The lifetime of a member's certificate; it is renewed after two thirds of it.
     #[arg(long, env = "OUTRIGGER_CERTIFICATE_LIFETIME", default_value = "2160h", value_parser = seconds, value_name = "DURATION")]
@@ -132,7 +132,10 @@ impl Operate {
 }
 
 fn default_access(text: &str) -> Result<AccessScope, String> {
-    AccessScope::default_named(text).ok_or_else(|| "must be Open, Namespace or Pod".to_owned())
+    AccessScope::default_named(text).ok_or_else(|| {
+        "must be Namespace or Pod: to open a cluster to everyone, set its spec.access.scope to Open"
+            .to_owned()
+    })
 }
 
 /// A duration in whole seconds, at least one.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use outrigger_resources::crd::Phase;
-use outrigger_resources::output::age;
+use outrigger_text::age;
 use outrigger_text::{error_chain, table};
 use serde::Serialize;
 

@@ -7,7 +7,8 @@ use std::io::{self, Write};
 
 use outrigger_resources::crd::conditions::{AVAILABLE, NOT_ENFORCED, READY, Reason};
 use outrigger_resources::crd::{Health, Lag, Phase};
-use outrigger_resources::output::{CLEAR, add_column, age, line_of, role};
+use outrigger_resources::output::{CLEAR, add_column, line_of, role};
+use outrigger_text::age;
 use outrigger_text::table;
 
 use crate::view::View;

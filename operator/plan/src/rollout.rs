@@ -19,6 +19,9 @@ pub const STANDBY_READY_FOR: Duration = Duration::from_secs(15);
 /// How long a rolling update waits for the replica of a ready pod to connect, at application version 0.
 pub const REPLICA_CONNECTS_WITHIN: Duration = Duration::from_secs(60);
 
+/// How long a pod without a failed container may take to become ready before its template is blamed.
+pub const STARTS_WITHIN: Duration = Duration::from_secs(300);
+
 /// What a rolling update or a scale-down depends on, beside the members' reports. The default fits members without application containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollout {
@@ -34,6 +37,8 @@ pub struct Rollout {
     pub not_available: BTreeSet<PodId>,
     /// The pods whose application containers are not running.
     pub down: BTreeMap<PodId, Down>,
+    /// The pods that were created or started a container within [`STARTS_WITHIN`], and in which no container has failed.
+    pub starting: BTreeSet<PodId>,
     /// The pods that have not been ready for [`STANDBY_READY_FOR`], or not in the same [`Topology`](crate::trackers::Topology).
     pub just_ready: BTreeSet<PodId>,
     /// The pods that have not been ready for [`REPLICA_CONNECTS_WITHIN`].

@@ -95,7 +95,9 @@ pub(super) fn problems(object: &Object, all: &[Object]) -> Vec<String> {
     match validate(&cluster) {
         Ok(wanted) => {
             let others = all.iter().filter(|other| other.shares_namespace(object));
-            neighbors::problems(&cluster.spec, &wanted, &others.collect::<Vec<_>>())
+            let mut problems = neighbors::problems(&cluster.spec, &wanted, &others.collect::<Vec<_>>());
+            problems.extend(wanted.error_if_new().map(|error| error.to_string()));
+            problems
         }
         Err(errors) => errors.iter().map(ToString::to_string).collect(),
     }

@@ -3,8 +3,9 @@
 use outrigger_resources::cluster::singleton;
 use outrigger_resources::crd::Phase;
 use outrigger_resources::crd::archive::{ArchiveSummary, VerificationSummary};
-use outrigger_resources::output::{add_column, age, line_of, role};
-use outrigger_text::table;
+use outrigger_resources::crd::singleton::SingletonStatus;
+use outrigger_resources::output::{add_column, line_of, role};
+use outrigger_text::{age, table};
 
 use super::view::{BackupView, DataView, MemberView, View};
 
@@ -21,6 +22,7 @@ pub(super) fn render(view: &View) -> String {
         let ready =
             || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
         line_of(&mut text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
+        line_of(&mut text, "Standbys", &standbys(status, view));
         if let Some(files) = &status.files {
             line_of(&mut text, "Files", &singleton::files::summary(files));
         }
@@ -82,6 +84,14 @@ pub(super) fn render(view: &View) -> String {
     text
 }
 
+fn standbys(status: &SingletonStatus, view: &View) -> String {
+    match (status.standbys.is_empty(), view.phase) {
+        (true, Some(Phase::Hibernated)) => "none".to_owned(),
+        (true, _) => "none, so the program would not fail over".to_owned(),
+        (false, _) => status.standbys.join(", "),
+    }
+}
+
 fn newest_backup(backup: &BackupView) -> String {
     let BackupView { name, seconds_ago, revisions_since } = backup;
     let since = match revisions_since {
@@ -125,6 +135,9 @@ fn can_lose(view: &View) -> String {
         _ if !view.stale.is_empty() && view.leader_unheard.is_some() => "unknown".to_owned(),
         (0, _, _) => "no more: no member responds".to_owned(),
         (_, false, _) => "no more: writes are already blocked".to_owned(),
+        (_, true, ..=0) if view.singleton.as_ref().is_some_and(|status| status.standbys.is_empty()) => {
+            "no more: the program has no standby".to_owned()
+        }
         (_, true, ..=0) => "no more: the next loss stops writes".to_owned(),
         (_, true, 1) => "1 more voter".to_owned(),
         (_, true, more) => format!("{more} more voters"),

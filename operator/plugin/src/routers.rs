@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client};
+use outrigger_resources::cluster::build::OPERATOR_LABEL;
 use outrigger_resources::crd::RaftCluster;
-
-/// The chart's label on the operator's pods, in every release.
-const OPERATOR_PODS: &str = "app.kubernetes.io/name=outrigger-operator";
 
 /// `None` if there is no risk, or if the user may not list the operator's pods.
 pub(super) async fn warning(client: &Client, cluster: &RaftCluster) -> Option<String> {
     let status = cluster.status.as_ref().filter(|status| status.leader_service.is_some())?;
     let (namespace, lease) = status.operator.as_deref()?.split_once('/')?;
     let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    of_pods(&api.list(&ListParams::default().labels(OPERATOR_PODS)).await.ok()?.items, lease)
+    let (key, value) = OPERATOR_LABEL;
+    of_pods(&api.list(&ListParams::default().labels(&format!("{key}={value}"))).await.ok()?.items, lease)
 }
 
 /// Without any pod of the release, the operator is stopped, which the status says already, or was installed without the chart.

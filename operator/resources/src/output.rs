@@ -1,4 +1,4 @@
-//! Tables, lines and ages, as `kubectl` would show them.
+//! Tables and lines, as `kubectl` would show them.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write};
@@ -22,17 +22,6 @@ pub fn line(out: &mut dyn Write, text: &str) -> io::Result<()> {
 pub fn line_of(text: &mut String, name: &str, value: &str) {
     // Writing to a string cannot fail.
     writeln!(text, "{:<11}{}", format!("{name}:"), printable(value)).ok();
-}
-
-/// A number of seconds as `kubectl` writes an age.
-#[must_use]
-pub fn age(seconds: i64) -> String {
-    match seconds {
-        ..120 => format!("{}s", seconds.max(0)),
-        120..7_200 => format!("{}m", seconds / 60),
-        7_200..172_800 => format!("{}h", seconds / 3_600),
-        172_800.. => format!("{}d", seconds / 86_400),
-    }
 }
 
 /// A role as it is shown in a table.
@@ -70,13 +59,6 @@ mod tests {
 
     use super::*;
     use crate::crd::ApplicationState;
-
-    #[test]
-    fn ages_are_short() {
-        for (seconds, wanted) in [(-1, "0s"), (119, "119s"), (120, "2m"), (7_200, "2h"), (172_800, "2d")] {
-            assert_eq!(age(seconds), wanted);
-        }
-    }
 
     #[test]
     fn applications_have_a_column_only_where_there_are_some() {

@@ -51,7 +51,7 @@ pub fn plan(facts: &Facts) -> Decision {
         Founding::Abandoning(permit) => found::abandoning(facts, permit),
         Founding::Latched(cluster) => {
             let decision = learners::merge(facts, *cluster, latched::latched(facts, *cluster));
-            return trial::guard(facts, *cluster, decision);
+            return update::unless_starting(facts, trial::guard(facts, *cluster, decision));
         }
     };
     // The bootstrap needs every pod, and a corrected template may be what lets one start.

@@ -12,6 +12,7 @@ use super::update::COMES_BACK_WITHIN;
 use super::wait::Wait;
 use crate::facts::{Facts, RosterRole};
 use crate::ids::{ClusterId, PodId, Pool};
+use crate::rollout::Leader;
 use crate::singleton::{Candidate, Failure, Program, STAYS_UP_FOR, Singleton};
 
 /// Returns what to do instead of `decision`, or that decision.
@@ -21,10 +22,21 @@ pub(super) fn guard(facts: &Facts, cluster: ClusterId, decision: Decision) -> De
     if let Some(step) = fall_back(facts, singleton) {
         return step;
     }
+    let broken = broken_standby(facts, cluster, singleton);
     match decision {
         Decision::Act(Step::RestartPod { pod }) if is_kept(facts, singleton, pod) => {
             instead_of_restart(facts, cluster, singleton, pod)
         }
+        // These wait for a member that may be lost, while clients wait for the program.
+        Decision::Wait(
+            Wait::MembersUnwell { .. }
+            | Wait::Joining { .. }
+            | Wait::ScaleRefused { .. }
+            | Wait::RepairLater { .. }
+            | Wait::RepairByHand { .. }
+            | Wait::VolumePinned { .. }
+            | Wait::RollQueued,
+        ) if broken.is_some() => broken.map_or(decision, |pod| Decision::Act(Step::RestartPod { pod })),
         // These would only describe the effects of the trial.
         Decision::Wait(
             Wait::ApplicationLeaderLast { .. }
@@ -50,6 +62,24 @@ fn fall_back(facts: &Facts, singleton: &Singleton) -> Option<Decision> {
     } else {
         None
     }
+}
+
+/// The pod to update at once while the program runs nowhere, although its restart may suspend the quorum.
+///
+/// Its containers do not run with the template that it has, and no reachable pod has the wanted one.
+fn broken_standby(facts: &Facts, cluster: ClusterId, singleton: &Singleton) -> Option<PodId> {
+    let (pod, leader) = facts.leader_of(cluster)?;
+    let live = Live { facts, role: RosterRole::Voter, cluster, pod, leader };
+    let reachable = || facts.all_application_pods().filter(|(_, fact)| fact.report().is_some());
+    let is_vacant = singleton.queue.is_empty() && facts.rollout.leader == Leader::Nobody;
+    if !is_vacant || live.not_durable().is_some() || reachable().any(|(_, fact)| !fact.outdated) {
+        return None;
+    }
+    reachable().map(|(pod, _)| pod).find(|pod| {
+        facts.rollout.down.contains_key(pod)
+            && !facts.terminating.contains(pod)
+            && !is_kept(facts, singleton, *pod)
+    })
 }
 
 /// Whether a pod keeps its version until the wanted one is proven. One that has been dead for long protects nothing.

@@ -10,7 +10,7 @@ use super::live::{Live, volumes_terminating};
 use super::protect;
 use super::step::{Decision, Step};
 use super::wait::Wait;
-use crate::facts::{Facts, FaultKind, MemberPhase, Pod, Report, RosterRole};
+use crate::facts::{Application, Facts, FaultKind, MemberPhase, Pod, Report, RosterRole};
 use crate::ids::{PodId, Pool};
 use crate::rollout::Down;
 use crate::{readiness, replicas};
@@ -138,6 +138,30 @@ pub(super) fn outdated(live: &Live<'_>) -> Option<Decision> {
         return Some(Decision::Act(Step::Transfer { pod, cluster: live.cluster, to }));
     }
     Some(Decision::Act(Step::RestartPod { pod }))
+}
+
+/// Does not blame the template while the pods that the update waits for are merely starting.
+pub(super) fn unless_starting(facts: &Facts, decision: Decision) -> Decision {
+    let has_failed = |report: &Report| {
+        let replica = report.replica();
+        !report.tls_problem.is_empty()
+            || matches!(
+                replica,
+                Some(Application::UnsupportedVersion | Application::Crashing(_) | Application::Hung(_))
+            )
+    };
+    let is_starting = |name: &String| {
+        let pod = facts.name.pod_id(name);
+        pod.is_some_and(|pod| {
+            facts.rollout.starting.contains(&pod) && !facts.report(pod).is_some_and(has_failed)
+        })
+    };
+    match decision {
+        Decision::Wait(Wait::RestartedNotReady { pods }) if pods.iter().all(is_starting) => {
+            Decision::Wait(Wait::RestartedStarting { pods })
+        }
+        Decision::Act(_) | Decision::Wait(_) | Decision::Settled => decision,
+    }
 }
 
 /// The outdated pod whose turn it is.

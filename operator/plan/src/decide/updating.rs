@@ -45,6 +45,20 @@ fn outdated_pods_restart_one_at_a_time_and_the_leader_last() {
 }
 
 #[test]
+fn the_template_is_not_blamed_while_its_pods_are_starting() {
+    let mut facts = outdated(&[0, 1]);
+    only_ready(&mut facts, &[0, 1]);
+    assert_eq!(wait(&facts), stopped_at(&[2]));
+    facts.rollout.starting = [PodId::main(2)].into();
+    assert_eq!(
+        wait(&facts).to_string(),
+        "the rolling update waits until orders-2 is ready with the new template"
+    );
+    edit(&mut facts, 2, |report| report.tls_problem = "no key".to_owned());
+    assert_eq!(wait(&facts), stopped_at(&[2]));
+}
+
+#[test]
 fn only_updated_pods_must_have_been_ready_for_min_ready_seconds() {
     let mut facts = outdated(&[0, 1]);
     facts.rollout.not_available = [PodId::main(0), PodId::main(2)].into();

@@ -336,6 +336,12 @@ pub enum Wait {
         /// The names.
         pods: Vec<String>,
     },
+    /// Updated pods are not ready yet, and nothing in them has failed.
+    #[error("the rolling update waits until {} ready with the new template", plural(pods))]
+    RestartedStarting {
+        /// The names.
+        pods: Vec<String>,
+    },
     /// Exactly one pod is ready, and it is too early to tell whether the others are standbys.
     #[error(
         "only one pod is ready: the rolling update waits up to a minute to see whether the application is active/standby; set \
@@ -499,6 +505,7 @@ impl Wait {
             | Self::Scrubbing { .. }
             | Self::RollQueued
             | Self::RestartedNotReady { .. }
+            | Self::RestartedStarting { .. }
             | Self::ObservingReadiness
             | Self::MinReadySeconds { .. }
             | Self::NoApplicationLeader { .. }

@@ -25,7 +25,7 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         operator_namespace: String::new(),
         user_ids: true,
         network_policies: true,
-        default_access: AccessScope::Open,
+        default_access: AccessScope::Namespace,
     };
     let blueprint = Blueprint {
         wanted,
@@ -40,6 +40,8 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
+        gate_rules: &[],
+        files_owner: "",
         server_ca: wanted.tls.as_ref().map(|_| ""),
         settings: &settings,
     };

@@ -1,6 +1,7 @@
 //! Turns what the members report about `spec.singleton` into the plan's facts, `status.singleton` and conditions. Pure.
 
 pub mod files;
+mod standbys;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use super::plan::Decision;
 use super::rollout::Leader;
 use super::status::{Findings, Severity};
 use super::validate;
+use crate::crd::RaftClusterStatus;
 use crate::crd::conditions::{DEGRADED, Reason, Verdict};
 use crate::crd::singleton::{ProgramState, SingletonStatus, TrialFailure, TrialStatus};
 
@@ -48,7 +50,7 @@ pub struct Observed<'a> {
 /// Adds the singleton to the facts, and returns its status. [`record`] completes that once the decision is made.
 pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
     let Observed { wanted, response, pods, previous, now } = observed;
-    let status =
+    let mut status =
         response.as_ref().map_or_else(|| previous.clone(), |response| status(observed, response, facts));
     let age = |time: &Option<Time>| time.as_ref().and_then(|time| now.duration_since(time.0).try_into().ok());
     let reported = response.iter().flat_map(|response| &response.candidates).enumerate();
@@ -79,6 +81,9 @@ pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
         singleton.pods.remove(&pod);
     }
     singleton.update_record(facts.rollout.min_ready);
+    if let Some(response) = response {
+        status.standbys = standbys::working(observed, response, &singleton, &facts.name);
+    }
     // A database's standby needs time before it can be promoted, but a candidate can take over at once.
     facts
         .rollout
@@ -231,8 +236,22 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
     })
 }
 
-/// Turns `Ready` off while the program is not ready, and reports repeated handovers.
-pub fn find(findings: &mut Findings, status: &SingletonStatus) {
+/// Turns `Ready` off while the program is not ready or would not fail over, and reports repeated handovers.
+///
+/// `obstacle` is why a container cannot be started, if the kubelet says so.
+pub fn find(
+    findings: &mut Findings,
+    cluster: &mut RaftClusterStatus,
+    facts: &Facts,
+    obstacle: Option<String>,
+) {
+    if let Some(status) = cluster.singleton.clone() {
+        find_program(findings, &status);
+        standbys::find(findings, &status, cluster, facts, obstacle);
+    }
+}
+
+fn find_program(findings: &mut Findings, status: &SingletonStatus) {
     files::find(findings, status);
     let verdict = problem(status).map(|message| Verdict::no(Reason::ProgramNotReady, message));
     if matches!(status.state, Some(ProgramState::Starting | ProgramState::Stopping)) {

@@ -89,6 +89,8 @@ pub struct Wanted {
     pub service_name: Option<String>,
     /// Whether a pod is unready while its sidecar is.
     pub gates_readiness: bool,
+    /// Whether `spec.template` has containers.
+    pub has_application: bool,
     /// Who can connect to the client port.
     pub access: Option<AccessSpec>,
     /// TLS on the client port.
@@ -114,6 +116,18 @@ impl Wanted {
             wanted.volumes.sidecar_class.clone_from(&self.volumes.arbiter_class);
         }
         wanted
+    }
+
+    /// Whether the spec enables authentication.
+    #[must_use]
+    pub fn wants_auth(&self) -> bool {
+        self.auth.as_ref().is_some_and(|auth| auth.enabled)
+    }
+
+    /// The error that applies only to a cluster without volumes: its spec admits no client. One that has data keeps running.
+    #[must_use]
+    pub fn error_if_new(&self) -> Option<Invalid> {
+        (!self.has_application && self.access.is_none() && !self.wants_auth()).then_some(Invalid::NoAccess)
     }
 
     /// The revision at which a restore or recovery starts, given the Unix time in microseconds.
@@ -284,6 +298,12 @@ pub enum Invalid {
          would be the node's, with whatever else runs there; remove it, and use a Service or a hostPort of your own container to be reached from outside"
     )]
     HostNetwork,
+    /// A new cluster has no application, and names no other client.
+    #[error(
+        "spec.access: a cluster without an application must say who may read and write its keys: for all pods of its namespace, add the \
+         line `access: {{scope: Namespace}}` to the spec; to require credentials, add `tls: {{}}` and `auth: {{}}`"
+    )]
+    NoAccess,
 }
 
 /// Reads the spec.
@@ -357,6 +377,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         storage_metadata: spec.storage.metadata.clone().unwrap_or_default(),
         service_name: service_name(cluster),
         gates_readiness: spec.sidecar.gates_readiness.unwrap_or(true),
+        has_application: items(spec.template.pointer("/spec"), "containers").next().is_some(),
         access: spec.access.clone(),
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),

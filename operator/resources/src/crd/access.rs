@@ -39,11 +39,12 @@ impl AccessSpec {
 }
 
 /// The clients that may connect to the client port.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AccessScope {
     /// Only containers of the same pod. The port listens on 127.0.0.1.
     Pod,
     /// Pods of the cluster's namespace, and the peers in `from`.
+    #[default]
     Namespace,
     /// The cluster's own pods, and the peers in `from`.
     Peers,
@@ -52,9 +53,6 @@ pub enum AccessScope {
 }
 
 impl AccessScope {
-    /// The scopes that can be a default. `Peers` needs a list.
-    pub const DEFAULTS: [Self; 3] = [Self::Open, Self::Namespace, Self::Pod];
-
     /// The name in a manifest.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -66,10 +64,10 @@ impl AccessScope {
         }
     }
 
-    /// The default scope of this name.
+    /// The scope of this name, if it can be a default. `Peers` needs a list, and only a manifest may ask for `Open`.
     #[must_use]
     pub fn default_named(name: &str) -> Option<Self> {
-        Self::DEFAULTS.into_iter().find(|scope| scope.name() == name)
+        [Self::Namespace, Self::Pod].into_iter().find(|scope| scope.name() == name)
     }
 }
 

@@ -41,6 +41,9 @@ pub struct SingletonStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(transform = super::meta_schema::keep_field_description)]
     pub state: Option<ProgramState>,
+    /// The other pods that can take over. Without one, the program would not fail over.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<String>,
     /// Since when it has had that state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
@@ -69,6 +72,9 @@ pub struct SingletonStatus {
     /// The files of `spec.singleton.files`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesStatus>,
+    /// Marks the stored files as this RaftCluster's, so that `waitForImport` can tell them from those of an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files_owner: Option<String>,
 }
 
 /// The state of the program.

@@ -18,7 +18,7 @@ pub struct FilesSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub ignore: Vec<String>,
-    /// While no files are stored, the program waits for `outrigger files import` instead of starting with none.
+    /// While no files are stored, the program waits for `outrigger files import` instead of starting with none. It also waits if the stored files are those of a deleted RaftCluster, until they are replaced or `outrigger files accept` keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_import: Option<bool>,
     /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.

@@ -91,7 +91,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         name = "Fault-tolerance",
         type_ = "integer",
         json_path = ".status.faultTolerance",
-        description = "Members that may be lost before writes stop",
+        description = "Members that may be lost before writes or the singleton stop",
         priority = 1
     ),
     printcolumn(
@@ -105,8 +105,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         name = "Singleton",
         type_ = "string",
         json_path = ".status.singleton.pod",
-        description = "The pod that runs the program of spec.singleton",
-        priority = 1
+        description = "The pod that runs the program of spec.singleton"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 40 && !self.metadata.name.contains('.')")
@@ -151,7 +150,7 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.auth needs spec.tls with mode Required, so that passwords and tokens are encrypted: add `tls: {}`, or set spec.auth.allowPlaintext")
         .field_path(".auth")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new("!has(self.leaderService) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != 'Pod'")
+    validation = Rule::new("!has(self.leaderService) || has(self.singleton) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != 'Pod'")
         .message("spec.leaderService.ports must list your application's ports: the default is the client port, which spec.access.scope Pod closes")
         .field_path(".leaderService.ports")
         .reason(Reason::FieldValueRequired),
@@ -245,7 +244,8 @@ pub struct RaftClusterSpec {
     #[serde(default)]
     pub consensus: ConsensusSpec,
 
-    /// Who can connect to the client port. If absent, the default that the operator had when the cluster was created applies.
+    /// Who can connect to the client port. If absent, only the pod's own containers can. A cluster without containers in `template` must
+    /// set this or `auth`, with which the scope defaults to Namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessSpec>,
 

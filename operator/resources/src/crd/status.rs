@@ -68,6 +68,7 @@ pub struct RaftClusterStatus {
     #[serde(default)]
     pub quorum: i32,
     /// How many voters may be lost before writes stop; those that are not in sync with the leader count as lost.
+    /// With a singleton, it is at most the number of standbys.
     #[serde(default)]
     pub fault_tolerance: i32,
     /// The pods' labels, for the scale subresource.

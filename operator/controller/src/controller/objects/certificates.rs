@@ -248,7 +248,7 @@ mod tests {
             operator_namespace: "outrigger-system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: outrigger_resources::crd::AccessScope::Open,
+            default_access: outrigger_resources::crd::AccessScope::Namespace,
         };
         let owner = OwnerReference { uid: "2".into(), name: "orders".into(), ..OwnerReference::default() };
         let lifetimes = Lifetimes { authority: 900_000, leaf: 90_000, overlap: 3600 };

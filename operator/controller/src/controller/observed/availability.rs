@@ -21,7 +21,7 @@ use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::crd::conditions::LEADER_SERVICE_READY;
 
 use super::observe::Observed;
-use super::pod_status::app_down;
+use super::pod_status::{app_down, is_within_start};
 
 /// What the RaftCluster says about a rolling update.
 pub(crate) fn rollout(live: &RaftCluster) -> Rollout {
@@ -63,6 +63,9 @@ impl Observed {
         rollout.just_ready.extend(not_ready_for(STANDBY_READY_FOR));
         rollout.may_connect.extend(not_ready_for(REPLICA_CONNECTS_WITHIN));
         rollout.down.extend(self.pods.iter().filter_map(|(id, pod)| Some((*id, app_down(pod, now)?))));
+        rollout
+            .starting
+            .extend(self.pods.iter().filter(|(_, pod)| is_within_start(pod, now)).map(|(id, _)| *id));
         rollout.scaled_down_claims.extend(claims.map(|found| found.pod));
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod availability;
 pub(crate) mod budgets;
 pub(crate) mod containers;
+pub(crate) mod enforcement;
 #[cfg(test)]
 mod fake_member;
 mod kubelet;

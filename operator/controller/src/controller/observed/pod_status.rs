@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::build::{GATES_READINESS_ANNOTATION, SIDECAR, SIDECAR_READY_LABEL};
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
-use outrigger_resources::cluster::rollout::Down;
+use outrigger_resources::cluster::rollout::{Down, STARTS_WITHIN};
 
 /// How long the end of a container is reported after the container runs again.
 const RECENT: SignedDuration = SignedDuration::from_mins(10);
@@ -79,6 +79,17 @@ fn container_down(status: &ContainerStatus, now: Timestamp) -> Option<Down> {
     // One crash is no loop yet, but a rolling update must not take the container for a working standby.
     let down = if status.restart_count > 1 { Down::Crashing } else { Down::Starting };
     (was_short && now.duration_since(started) < RECOVERED_AFTER).then_some(down)
+}
+
+/// Whether the pod or one of its containers has just started, and no container has failed.
+pub(crate) fn is_within_start(pod: &KubePod, now: Timestamp) -> bool {
+    let has_failed = waiting(pod).is_some()
+        || app_down(pod, now) == Some(Down::Crashing)
+        || statuses(pod).filter_map(|status| ended(status, now)).any(|end| end.exit_code != 0);
+    let starts =
+        statuses(pod).filter_map(|status| status.state.as_ref()?.running.as_ref()?.started_at.as_ref());
+    let latest = starts.chain(&pod.metadata.creation_timestamp).map(|time| time.0).max();
+    !has_failed && latest.is_some_and(|time| now.duration_since(time).unsigned_abs() < STARTS_WITHIN)
 }
 
 /// The first container that is not ready beside a ready sidecar.
@@ -234,6 +245,32 @@ mod tests {
             let app = json!({"name": "app", "ready": true, "image": "", "imageID": "", "restartCount": restarts, "state": state, "lastState": last});
             let pod = serde_json::from_value(json!({"metadata": {}, "status": {"containerStatuses": [app]}}));
             assert_eq!(app_down(&pod.unwrap(), at(1_000)), expected, "{app}");
+        }
+    }
+
+    #[test]
+    fn a_start_ends_with_a_failed_container_or_after_five_minutes() {
+        let at = |second: i64| Timestamp::from_second(second).unwrap().to_string();
+        let running = |since: i64| json!({"running": {"startedAt": at(since)}});
+        let ended =
+            |code: i32| json!({"terminated": {"exitCode": code, "startedAt": at(0), "finishedAt": at(900)}});
+        for (created, state, last, expected) in [
+            (990, json!({"waiting": {"reason": "PodInitializing"}}), json!({}), true),
+            (700, json!({"waiting": {"reason": "PodInitializing"}}), json!({}), false),
+            (990, json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}}), json!({}), false),
+            (0, running(701), json!({}), true),
+            (0, running(700), json!({}), false),
+            (0, running(901), ended(0), true),
+            (0, running(901), ended(1), false),
+        ] {
+            let app = json!({"name": "app", "ready": false, "image": "", "imageID": "", "restartCount": 0, "state": state, "lastState": last});
+            let pod = json!({"metadata": {"creationTimestamp": at(created)}, "status": {"containerStatuses": [app]}});
+            let now = Timestamp::from_second(1_000).unwrap();
+            assert_eq!(
+                is_within_start(&serde_json::from_value(pod).unwrap(), now),
+                expected,
+                "{created} {app}"
+            );
         }
     }
 

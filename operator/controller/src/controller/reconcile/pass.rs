@@ -46,6 +46,7 @@ use crate::controller::objects::apply::{Obstacle, Written};
 use crate::controller::objects::certificates::CertificateCache;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::observed::budgets::Budgets;
+use crate::controller::observed::enforcement::EnforcementTest;
 use crate::controller::observed::observe::{Objects, Observed};
 use crate::controller::observed::placement::Placement;
 use crate::controller::users::UsersMemory;
@@ -70,6 +71,7 @@ pub(crate) struct Memory {
     topology: Topology,
     placement: Placement,
     budgets: Budgets,
+    enforcement: EnforcementTest,
     written: Written,
     certificates: CertificateCache,
     rivals: Rivals,
@@ -115,6 +117,8 @@ struct Snapshot<'a> {
     facts: Facts,
     security: Security,
     singleton: Option<SingletonStatus>,
+    /// The request's errors, and those that depend on the objects.
+    errors: Vec<Invalid>,
     /// An error in the spec leaves nothing that can be changed.
     is_stopped: bool,
     /// The condition `SidecarReadinessUnknown`, if it is true.
@@ -226,6 +230,7 @@ async fn reconcile(request: &Request<'_>, memory: &mut Memory) -> Result<Duratio
     if !is_disruptive {
         changes.auth = security::authenticate(&snapshot, &mut memory.users).await;
     }
+    changes.enforcement = security::test_policies(&snapshot, !is_disruptive, &mut memory.enforcement).await;
 
     let mut findings = Findings::default();
     let draft = report::draft(&snapshot, &decision, &changes, memory, &mut findings);

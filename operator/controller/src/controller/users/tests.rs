@@ -91,7 +91,7 @@ impl World {
             operator_namespace: "outrigger-system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: AccessScope::Open,
+            default_access: AccessScope::Namespace,
         };
         let issuer = wanted.tls.as_ref().map(|_| &self.issuer);
         let request = AuthRequest {

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::super::fixture::{healthy, led_by, silence, with_arbiter};
 use super::super::plan;
 use super::*;
-use crate::rollout::Leader;
+use crate::rollout::Down;
 use crate::singleton::{Instance, Record};
 
 const DEADLINE: u64 = 60;
@@ -252,6 +252,23 @@ fn a_sidecar_restart_does_not_cost_the_last_pod_its_proven_version() {
         plan(&facts) == Decision::Act(Step::RestartPod { pod: kept })
     };
     assert_eq!([restarts(299), restarts(300)], [false, true]);
+}
+
+#[test]
+fn a_revert_replaces_a_broken_standby_at_once_while_the_program_runs_nowhere() {
+    let (active, standby) = (PodId::main(0), PodId::main(1));
+    let mut world = World::new(2);
+    world.pods.get_mut(&standby).unwrap().version = Version::Good(1);
+    world.stop(standby, 1000);
+    let restarts = |world: &World, unreachable: PodId| {
+        let mut facts = world.facts();
+        facts.rollout.down.insert(standby, Down::Starting);
+        silence(&mut facts, unreachable);
+        plan(&facts) == Decision::Act(Step::RestartPod { pod: standby })
+    };
+    assert!(!restarts(&world, Pool::Arbiter.pod(0)), "losing the quorum would stop the running program");
+    world.stop(active, 1000);
+    assert!(restarts(&world, active));
 }
 
 #[test]

@@ -1,6 +1,4 @@
 //! The sidecar's flags and volumes for `spec.tls`, `spec.auth` and `spec.access`.
-//!
-//! A spec without these fields gets none of them, so upgrading the operator does not change the pod template.
 
 use outrigger_settings::flags::{
     CERT_FILE, CLIENT_CERT_AUTH, CLIENT_CERT_OPTIONAL, CLIENT_PLAINTEXT, KEY_FILE, LISTEN_CLIENT, LOCAL_USER,
@@ -38,8 +36,8 @@ const ACCESS_FLAGS: [Setting; 3] = [LISTEN_CLIENT, LOCAL_USER, REQUIRE_AUTH];
 /// What the client port's configuration depends on besides the spec. It is derived from live objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exposure {
-    /// The scope without `spec.access`. `None` for a cluster that is older than that field.
-    pub default_access: Option<AccessScope>,
+    /// The scope without `spec.access`.
+    pub default_access: AccessScope,
     /// Whether another NetworkPolicy already isolates the pods for ingress.
     pub is_isolated: bool,
     /// Whether members reject clients until authentication is enabled.
@@ -49,14 +47,14 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// The scope that applies. `None` for an older cluster without `spec.access`.
+    /// The scope that applies.
     #[must_use]
-    pub fn scope(&self, wanted: &Wanted) -> Option<AccessScope> {
-        wanted.access.as_ref().map(AccessSpec::scope).or(self.default_access)
+    pub fn scope(&self, wanted: &Wanted) -> AccessScope {
+        wanted.access.as_ref().map_or(self.default_access, AccessSpec::scope)
     }
 
     pub(super) fn binds_loopback(&self, wanted: &Wanted) -> bool {
-        self.stays_on_loopback || self.scope(wanted) == Some(AccessScope::Pod)
+        self.stays_on_loopback || self.scope(wanted) == AccessScope::Pod
     }
 }
 

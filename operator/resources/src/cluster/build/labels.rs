@@ -20,7 +20,7 @@ pub const JOB_LABEL: &str = "outrigger.dev/job-of";
 pub const ARCHIVER_LABEL: &str = "outrigger.dev/archiver-of";
 /// On the archiver's pod: the PVC that it has mounted.
 pub(super) const ARCHIVE_CLAIM_LABEL: &str = "outrigger.dev/archive-claim";
-/// On a PVC: the operator's default scope when the cluster was created. A cluster without it is older than `spec.access`.
+/// On a PVC: the scope that the cluster had without `spec.access` when it was created.
 pub const DEFAULT_ACCESS_LABEL: &str = "outrigger.dev/default-access";
 /// On a pod whose sidecar has no readiness probe, with the value `false`.
 pub const GATES_READINESS_ANNOTATION: &str = "outrigger.dev/gates-readiness";
@@ -38,6 +38,10 @@ pub use outrigger_plan::keep::KEEP_ANNOTATION;
 /// Argo CD prunes objects that carry this label with an Application's name and are in none of its manifests.
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "outrigger-operator");
+/// The label that Kubernetes itself puts on every namespace.
+pub(crate) const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
+/// The chart's label on the operator's pods.
+pub const OPERATOR_LABEL: (&str, &str) = ("app.kubernetes.io/name", "outrigger-operator");
 /// Velero would restore an unfinished Job without its owner, and the Job would run again.
 const SKIP_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
@@ -95,10 +99,10 @@ pub fn all(name: &ClusterName) -> BTreeMap<String, String> {
 }
 
 /// The labels of claims: claims outlive their StatefulSet, so they must not carry a label by which other tools prune.
-pub(super) fn of_claims(name: &ClusterName, default_access: Option<AccessScope>) -> BTreeMap<String, String> {
+pub(super) fn of_claims(name: &ClusterName, default_access: AccessScope) -> BTreeMap<String, String> {
     let mut labels = matching(name);
     labels.insert(MANAGED_BY.0.to_owned(), MANAGED_BY.1.to_owned());
-    labels.extend(default_access.map(|scope| (DEFAULT_ACCESS_LABEL.to_owned(), scope.name().to_owned())));
+    labels.insert(DEFAULT_ACCESS_LABEL.to_owned(), default_access.name().to_owned());
     labels
 }
 

@@ -16,7 +16,7 @@ pub const LEADER_LABEL: &str = "outrigger.dev/leader-of";
 /// Renders the Service.
 ///
 /// # Errors
-/// Its name is that of another Service of the cluster.
+/// Its name is that of another Service of the cluster, or its only port is closed.
 pub fn leader_service(
     wanted: &Wanted,
     owner: &OwnerReference,
@@ -34,6 +34,17 @@ pub fn leader_service(
         return Err(format!(
             "spec.leaderService.name: {name:?} is reserved for another Service of this cluster; choose another name"
         ));
+    }
+    if spec.ports.is_empty()
+        && wanted.singleton.is_none()
+        && wanted.has_application
+        && wanted.access.is_none()
+    {
+        return Err(
+            "spec.leaderService.ports: the default is the client port, which only the pod's own containers can reach: list your \
+             application's ports, or set spec.access"
+                .to_owned(),
+        );
     }
     let mut metadata = meta(wanted, owner, name);
     if let Some(additional) = &spec.metadata {

@@ -26,7 +26,7 @@ mod services;
 mod stateful_set;
 
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyIngressRule};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 pub use outrigger_settings::{APP_PORT, CLIENT_PORT, HTTP_PORT, PEER_PORT};
@@ -35,16 +35,16 @@ use serde_json::Value;
 pub use self::arbiter::arbiter_set;
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::defaults::Defaults;
-pub(super) use self::labels::MEMBER_LABEL;
 pub use self::labels::{
     ARBITER_LABEL, CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL,
-    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL,
+    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL, OPERATOR_LABEL,
     SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, pool_selector, selector, without_other_clusters,
 };
+pub(super) use self::labels::{MEMBER_LABEL, NAMESPACE_LABEL};
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
-pub(super) use self::pod::upgrade_default_spread;
 pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR, keeps_old_singleton_template};
+pub(super) use self::pod::{has_files, upgrade_default_spread};
 pub use self::secrets::secret;
 use super::budget::Needed;
 use super::ids::{ClusterId, ClusterName, Pool};
@@ -67,7 +67,7 @@ pub struct Settings {
     pub user_ids: bool,
     /// Whether clusters have a network policy.
     pub network_policies: bool,
-    /// The scope of new clusters without `spec.access`.
+    /// The scope of a cluster that has `spec.auth`, and neither `spec.access` nor an application.
     pub default_access: AccessScope,
 }
 
@@ -98,6 +98,10 @@ pub struct Blueprint<'a> {
     pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.
     pub exposure: Exposure,
+    /// The user's ingress rules for a singleton's ports, rewritten for the ports that its clients connect to.
+    pub gate_rules: &'a [NetworkPolicyIngressRule],
+    /// `status.singleton.filesOwner`. It is empty if the pods name no owner.
+    pub files_owner: &'a str,
     /// The CA certificates that clients trust; `None` without `spec.tls`.
     pub server_ca: Option<&'a str>,
     /// What the operator was started with.

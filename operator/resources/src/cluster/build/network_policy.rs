@@ -18,9 +18,6 @@ use crate::cluster::validate::routes;
 use crate::crd::AccessScope;
 use crate::crd::access::{AccessPeer, Selector};
 
-/// The label that Kubernetes itself puts on every namespace.
-const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
-
 pub(super) fn policy(blueprint: Blueprint<'_>) -> NetworkPolicy {
     let name = blueprint.name();
     let rules = [
@@ -35,7 +32,7 @@ pub(super) fn policy(blueprint: Blueprint<'_>) -> NetworkPolicy {
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(selecting(labels::matching(name))),
             policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(rules.into_iter().flatten().collect()),
+            ingress: Some(rules.into_iter().flatten().chain(blueprint.gate_rules.iter().cloned()).collect()),
             ..NetworkPolicySpec::default()
         }),
     }
@@ -43,7 +40,7 @@ pub(super) fn policy(blueprint: Blueprint<'_>) -> NetworkPolicy {
 
 fn peer_port(blueprint: Blueprint<'_>) -> NetworkPolicyIngressRule {
     let name = blueprint.name();
-    let operator = (NAMESPACE_LABEL.to_owned(), blueprint.settings.operator_namespace.clone());
+    let operator = (labels::NAMESPACE_LABEL.to_owned(), blueprint.settings.operator_namespace.clone());
     let jobs = BTreeMap::from([(labels::JOB_LABEL.to_owned(), name.0.clone())]);
     let mut from = members(blueprint);
     from.extend([
@@ -73,26 +70,42 @@ fn client_port(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
     if wanted.access.is_none() && exposure.is_isolated {
         return None;
     }
-    let mut from = match exposure.scope(wanted)? {
+    let mut from = match exposure.scope(wanted) {
         AccessScope::Namespace => vec![pods(BTreeMap::new())],
         AccessScope::Peers => members(blueprint),
         AccessScope::Pod | AccessScope::Open => return None,
     };
     from.extend(wanted.access.iter().flat_map(|access| &access.from).map(peer));
+    for selected in from.iter_mut().filter(|peer| may_select_operator(peer, blueprint)) {
+        exclude_operator(selected.pod_selector.get_or_insert_default());
+    }
     Some(NetworkPolicyIngressRule {
         from: Some(from),
         ports: Some(vec![range("TCP", CLIENT_PORT, CLIENT_PORT)]),
     })
 }
 
-/// The TCP ports from this one to the peer port are restricted, and all others stay open. `None` if no port may be opened to everyone,
-/// which is never the case in a cluster that is older than `spec.access`.
+fn may_select_operator(peer: &NetworkPolicyPeer, blueprint: Blueprint<'_>) -> bool {
+    let is_neighbor = blueprint.wanted.namespace == blueprint.settings.operator_namespace;
+    peer.ip_block.is_none() && (is_neighbor || peer.namespace_selector.is_some())
+}
+
+/// The operator finds out whether the policy is enforced by connecting to the client port, so it must not be admitted there.
+fn exclude_operator(pods: &mut LabelSelector) {
+    let (key, value) = labels::OPERATOR_LABEL;
+    pods.match_expressions.get_or_insert_default().push(LabelSelectorRequirement {
+        key: key.to_owned(),
+        operator: "NotIn".to_owned(),
+        values: Some(vec![value.to_owned()]),
+    });
+}
+
+/// The TCP ports from this one to the peer port are restricted, and all others stay open. `None` if no port may be opened to everyone.
 fn first_closed(blueprint: Blueprint<'_>) -> Option<u16> {
     match blueprint.exposure.scope(blueprint.wanted) {
-        None => Some(PEER_PORT),
-        Some(_) if blueprint.exposure.is_isolated => None,
-        Some(AccessScope::Open) => Some(PEER_PORT),
-        Some(AccessScope::Pod | AccessScope::Namespace | AccessScope::Peers) => Some(CLIENT_PORT),
+        _ if blueprint.exposure.is_isolated => None,
+        AccessScope::Open => Some(PEER_PORT),
+        AccessScope::Pod | AccessScope::Namespace | AccessScope::Peers => Some(CLIENT_PORT),
     }
 }
 
@@ -100,7 +113,7 @@ fn first_closed(blueprint: Blueprint<'_>) -> Option<u16> {
 fn closed_ports(blueprint: Blueprint<'_>) -> Option<BTreeSet<(&'static str, u16)>> {
     let own = routes(blueprint.spec).into_iter().map(|route| (route.protocol, route.program));
     // Probes and metrics need the HTTP port, even if the leader Service has it too.
-    let own = own.filter(|port| ![("TCP", CLIENT_PORT), ("TCP", HTTP_PORT)].contains(port));
+    let own = own.filter(|port| *port != ("TCP", HTTP_PORT));
     Some((first_closed(blueprint)?..=PEER_PORT).map(|port| ("TCP", port)).chain(own).collect())
 }
 

@@ -6,9 +6,11 @@
 
 mod singleton;
 
+use outrigger_settings::files::OWNER_VARIABLE;
 use outrigger_settings::flags;
 use serde_json::{Map, Value, json};
 
+pub(crate) use self::singleton::has_files;
 pub use self::singleton::{PROGRAM_VERSION_ANNOTATION, keeps_old_singleton_template};
 use super::client_port::{self, PortFlags};
 use super::{
@@ -102,11 +104,23 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
     }
     if let Some(singleton) = &blueprint.wanted.singleton {
         singleton::wrap(&mut template, singleton);
+        if let Some(owner) = files_owner(blueprint)
+            && let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index))
+        {
+            prepend(container, "env", owner);
+        }
         if !blueprint.keeps_old_singleton_template {
             singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
         }
     }
     template
+}
+
+/// The wrapper compares it with the stored files' owner, and `outrigger files` in the sidecar's container sets that.
+fn files_owner(blueprint: Blueprint<'_>) -> Option<Value> {
+    Some(blueprint.files_owner)
+        .filter(|owner| !owner.is_empty())
+        .map(|owner| json!({"name": OWNER_VARIABLE, "value": owner}))
 }
 
 fn add_volumes(spec: &mut Value, blueprint: Blueprint<'_>) {
@@ -216,6 +230,7 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
             variables
                 .extend(pinned_client_limits(blueprint.spec, blueprint.wanted).into_iter().map(variable));
         }
+        variables.extend(files_owner(blueprint));
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
         let recorded = &blueprint.wanted.recovery_variables;
         let kept = blueprint.kept_cluster.filter(|_| recorded.is_empty());

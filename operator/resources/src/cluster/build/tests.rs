@@ -60,7 +60,7 @@ fn changed(
         operator_namespace: "outrigger-system".into(),
         user_ids,
         network_policies: true,
-        default_access: AccessScope::Open,
+        default_access: AccessScope::Namespace,
     };
     let needed = if pods > 1 { Needed::AtLeast(pods / 2 + 1) } else { Needed::None };
     let mut blueprint = Blueprint {
@@ -76,6 +76,8 @@ fn changed(
         pods,
         needed,
         exposure: Exposure::default(),
+        gate_rules: &[],
+        files_owner: "",
         server_ca: None,
         settings: &settings,
     };
@@ -263,8 +265,8 @@ fn pods_go_along_with_nodes_and_meshes() {
 }
 
 #[test]
-fn a_cluster_older_than_spec_access_keeps_every_port_but_the_peers_open() {
-    let ingress = made(json!({})).policy.unwrap().spec.unwrap().ingress.unwrap();
+fn the_scope_open_keeps_every_port_but_the_peers_open() {
+    let ingress = made(json!({"access": {"scope": "Open"}})).policy.unwrap().spec.unwrap().ingress.unwrap();
     let value = serde_json::to_value(&ingress).unwrap();
     assert_eq!(value[0]["ports"], json!([{"protocol": "TCP", "port": 2380}]));
     let from: Vec<&Value> = value[0]["from"].as_array().unwrap().iter().collect();
@@ -384,6 +386,6 @@ fn claims_wear_no_label_by_which_others_prune() {
     let children = made(json!({}));
     let labels = &children.stateful_set["spec"]["volumeClaimTemplates"][0]["metadata"]["labels"];
     // Stored PVCs depend on this hash: `printf '{"storageClassName":null}' | sha256sum`.
-    let wanted = json!({CLUSTER_LABEL: "orders", "app.kubernetes.io/managed-by": "outrigger-operator", CLAIM_SPEC_LABEL: "ec85bf16717483d4"});
+    let wanted = json!({CLUSTER_LABEL: "orders", "app.kubernetes.io/managed-by": "outrigger-operator", CLAIM_SPEC_LABEL: "ec85bf16717483d4", DEFAULT_ACCESS_LABEL: "Namespace"});
     assert_eq!(labels, &wanted);
 }

@@ -3,6 +3,7 @@
 //! Nothing is read from the status except whether authentication was enabled, so a lost status changes neither the pod template nor who can
 //! connect.
 
+mod gate;
 mod policies;
 #[cfg(test)]
 mod tests;
@@ -11,14 +12,15 @@ mod workload;
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyIngressRule};
 
-use self::policies::Policies;
-pub use self::verdicts::{is_auth_enabled, unchecked_recovery, while_recovering};
+use self::gate::Gate;
+use self::policies::{Policies, of_user};
+pub use self::verdicts::{Enforcement, is_auth_enabled, unchecked_recovery, while_recovering};
 use self::workload::PodPort;
 pub use self::workload::Workload;
 use super::build::{Exposure, PortFlags, Settings};
-use super::validate::Wanted;
+use super::validate::{Invalid, Wanted, routes};
 use crate::crd::conditions::Reason;
 use crate::crd::{AccessScope, RaftCluster};
 
@@ -84,6 +86,12 @@ pub struct Posture {
     pub keeps_policy: bool,
     /// Whether the first StatefulSet must wait for the NetworkPolicy.
     pub needs_policy: bool,
+    /// Why a new cluster is not started.
+    pub error: Option<Invalid>,
+    /// See [`Blueprint::gate_rules`](super::build::Blueprint::gate_rules).
+    pub gate_rules: Vec<NetworkPolicyIngressRule>,
+    /// Which NetworkPolicy keeps clients from a singleton's gate, and the remedy.
+    pub gate_problem: Option<String>,
     wanted: PodPort,
     /// The client port of the StatefulSet's template and of each pod.
     live: Vec<PodPort>,
@@ -98,18 +106,26 @@ impl Posture {
     #[must_use]
     pub fn of(inputs: Inputs<'_>) -> Self {
         let Inputs { cluster, wanted, settings, workload, policies } = inputs;
-        let policies = Policies::of(policies, &wanted.name, &workload.pod_labels(cluster, &wanted.name));
+        let pod_labels = workload.pod_labels(cluster, &wanted.name);
+        let gate = Gate {
+            policies: of_user(policies.unwrap_or_default(), &wanted.name).collect(),
+            namespace: &wanted.namespace,
+            routes: routes(&cluster.spec),
+            pods: workload.leader_labels(cluster, &wanted.name),
+        };
+        let gate_rules = if settings.network_policies { gate.rules() } else { Vec::new() };
+        let policies = Policies::of(policies, &wanted.name, &pod_labels);
         let live = workload.ports();
         // The template comes first. Without a StatefulSet, which is recreated when volumes grow, a pod stands in for it.
         let current = live.first().map(|port| &port.flags);
-        let wants_auth = wanted.auth.as_ref().is_some_and(|auth| auth.enabled);
+        let wants_auth = wanted.wants_auth();
         // In a running cluster, this flag would lock clients out of each updated pod until the last one is updated.
         let require_auth =
             wants_auth && (workload.is_idle() || current.is_some_and(PortFlags::requires_auth));
         let awaits_auth =
             wants_auth && !require_auth && !cluster.status.as_ref().is_some_and(is_auth_enabled);
         let exposure = Exposure {
-            default_access: workload.default_access(settings.default_access),
+            default_access: workload.default_access(wanted, settings.default_access),
             is_isolated: policies.isolate,
             require_auth,
             stays_on_loopback: awaits_auth && current.is_some_and(PortFlags::binds_loopback),
@@ -117,12 +133,15 @@ impl Posture {
         let scope = exposure.scope(wanted);
         let needs_policy = settings.network_policies
             && live.is_empty()
-            && matches!(scope, Some(AccessScope::Namespace | AccessScope::Peers));
+            && matches!(scope, AccessScope::Namespace | AccessScope::Peers);
         let secret = wanted.tls.as_ref().and_then(|tls| tls.secret_name.clone());
         let mut posture = Self {
             exposure,
             keeps_policy: false,
             needs_policy,
+            error: wanted.error_if_new().filter(|_| workload.is_new()),
+            gate_problem: gate.problem(&gate_rules, &pod_labels),
+            gate_rules,
             wanted: PodPort { flags: PortFlags::wanted(wanted, exposure), secret },
             live,
             has_all_pods: workload.has_all_pods(),
@@ -133,7 +152,7 @@ impl Posture {
         posture.keeps_policy = settings.network_policies
             && policies.has_generated
             && policies.restrict
-            && matches!(scope, None | Some(AccessScope::Open))
+            && (wanted.access.is_none() || scope == AccessScope::Open)
             && (awaits_auth || awaits_certificates);
         posture
     }

@@ -13,7 +13,7 @@ use kube::core::{Selector, SelectorExt as _};
 use crate::cluster::build::{self, CLIENT_PORT, CLIENT_PORT_NAME};
 use crate::cluster::ids::{ClusterName, Pool};
 
-type Labels = BTreeMap<String, String>;
+pub(super) type Labels = BTreeMap<String, String>;
 
 /// What the live policies mean for one cluster.
 #[derive(Clone, Copy, Debug)]
@@ -32,52 +32,79 @@ impl Policies {
         let Some(policies) = policies else {
             return Self { has_generated: false, isolate: true, restrict: false };
         };
-        let generated = build::policy_name(name);
-        let is_ours = |policy: &NetworkPolicy, expected: &str| {
-            policy.name_any() == expected && policy.labels().get(build::CLUSTER_LABEL) == Some(&name.0)
-        };
-        let is_generated = |policy: &NetworkPolicy| is_ours(policy, &generated);
-        let mut others = policies
-            .iter()
-            .filter(|policy| !is_generated(policy) && !is_ours(policy, &name.set(Pool::Learners)));
         let is_restricted = |pod: &Labels| {
             let selecting: Vec<_> = policies.iter().filter_map(|policy| isolating(policy, pod)).collect();
             let mut rules = selecting.iter().flat_map(|spec| spec.ingress.iter().flatten());
             !selecting.is_empty() && !rules.any(opens_client_port)
         };
         Self {
-            has_generated: policies.iter().any(is_generated),
-            isolate: others.any(|policy| pods.iter().any(|pod| isolating(policy, pod).is_some())),
+            has_generated: policies.iter().any(|policy| is_ours(policy, name, &build::policy_name(name))),
+            isolate: of_user(policies, name)
+                .any(|policy| pods.iter().any(|pod| isolating(policy, pod).is_some())),
             restrict: pods.iter().all(is_restricted),
         }
     }
 }
 
+/// The policies that the operator has not generated for this cluster.
+pub(super) fn of_user<'a>(
+    policies: &'a [NetworkPolicy],
+    name: &ClusterName,
+) -> impl Iterator<Item = &'a NetworkPolicy> {
+    let generated = [build::policy_name(name), name.set(Pool::Learners)];
+    policies.iter().filter(move |policy| !generated.iter().any(|expected| is_ours(policy, name, expected)))
+}
+
+fn is_ours(policy: &NetworkPolicy, cluster: &ClusterName, expected: &str) -> bool {
+    policy.name_any() == expected && policy.labels().get(build::CLUSTER_LABEL) == Some(&cluster.0)
+}
+
 /// The policy's spec, if it isolates this pod for ingress.
-fn isolating<'a>(policy: &'a NetworkPolicy, pod: &Labels) -> Option<&'a NetworkPolicySpec> {
+pub(super) fn isolating<'a>(policy: &'a NetworkPolicy, pod: &Labels) -> Option<&'a NetworkPolicySpec> {
     let spec = policy.spec.as_ref()?;
     let types = spec.policy_types.as_deref().unwrap_or_default();
     let is_ingress = types.is_empty() || types.iter().any(|kind| kind == "Ingress");
-    let selector = Selector::try_from(spec.pod_selector.clone().unwrap_or_default());
-    (is_ingress && selector.ok().is_none_or(|selector| selector.matches(pod))).then_some(spec)
+    (is_ingress && selects(spec.pod_selector.as_ref(), pod)).then_some(spec)
 }
 
-/// Whether a rule admits every pod to the client port. An empty list of ports or peers matches all.
+/// An absent selector selects everything. So does an invalid one, which the API server would have rejected.
+pub(super) fn selects(selector: Option<&LabelSelector>, labels: &Labels) -> bool {
+    let selector = Selector::try_from(selector.cloned().unwrap_or_default());
+    selector.ok().is_none_or(|selector| selector.matches(labels))
+}
+
+/// Whether a rule admits every pod to the client port. An empty list of peers matches all.
 fn opens_client_port(rule: &NetworkPolicyIngressRule) -> bool {
-    let (ports, from) = (rule.ports.as_deref().unwrap_or_default(), rule.from.as_deref().unwrap_or_default());
-    (ports.is_empty() || ports.iter().any(is_client_port))
-        && (from.is_empty() || from.iter().any(is_everyone))
+    let port = Port { protocol: "TCP", number: CLIENT_PORT, name: Some(CLIENT_PORT_NAME) };
+    let from = rule.from.as_deref().unwrap_or_default();
+    port.is_in(rule.ports.as_deref()) && (from.is_empty() || from.iter().any(is_everyone))
 }
 
-fn is_client_port(port: &NetworkPolicyPort) -> bool {
-    let is_number = match &port.port {
-        None => true,
-        Some(IntOrString::String(name)) => name == CLIENT_PORT_NAME,
-        Some(IntOrString::Int(first)) => {
-            (*first..=port.end_port.unwrap_or(*first)).contains(&i32::from(CLIENT_PORT))
-        }
-    };
-    is_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+/// A container's port.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Port<'a> {
+    pub(super) protocol: &'a str,
+    pub(super) number: u16,
+    pub(super) name: Option<&'a str>,
+}
+
+impl Port<'_> {
+    /// Whether a rule with these ports applies to it. An empty list matches all.
+    pub(super) fn is_in(self, ports: Option<&[NetworkPolicyPort]>) -> bool {
+        let ports = ports.unwrap_or_default();
+        ports.is_empty() || ports.iter().any(|port| self.matches(port))
+    }
+
+    fn matches(self, port: &NetworkPolicyPort) -> bool {
+        let is_same = match &port.port {
+            None => true,
+            Some(IntOrString::String(name)) => Some(name.as_str()) == self.name,
+            Some(IntOrString::Int(first)) => {
+                (*first..=port.end_port.unwrap_or(*first)).contains(&i32::from(self.number))
+            }
+        };
+        is_same && port.protocol.as_deref().unwrap_or("TCP") == self.protocol
+    }
 }
 
 fn is_everyone(peer: &NetworkPolicyPeer) -> bool {

@@ -1,5 +1,7 @@
 //! Renders objects, feeds them back as the live state, and checks the next reconcile's decisions.
 
+mod gate;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -48,7 +50,7 @@ impl World {
     }
 
     fn running(spec: Value) -> Self {
-        let mut world = Self::new(spec, AccessScope::Open);
+        let mut world = Self::new(spec, AccessScope::Namespace);
         world.apply();
         world.restart(3);
         world
@@ -95,6 +97,8 @@ impl World {
             claim_templates: self.set.as_ref().and_then(templates),
             needed: Needed::None,
             exposure: posture.exposure,
+            gate_rules: &posture.gate_rules,
+            files_owner: "",
             server_ca: None,
             settings: &self.settings,
         });
@@ -136,7 +140,7 @@ impl World {
     }
 
     fn open_access(&self) -> (bool, &'static str) {
-        let verdict = self.posture().open_access(&self.settings, false);
+        let verdict = self.posture().open_access(&self.settings, false, Enforcement::Enforced);
         (verdict.holds, verdict.reason.as_str())
     }
 
@@ -144,7 +148,7 @@ impl World {
     fn admitted(&self, port: i64) -> Value {
         let rules = json!(self.generated.as_ref().unwrap().spec.as_ref().unwrap().ingress);
         let covers = |range: &Value| {
-            let first = range["port"].as_i64().unwrap();
+            let first = range["port"].as_i64().unwrap_or_default();
             range["protocol"] == "TCP" && (first..=range["endPort"].as_i64().unwrap_or(first)).contains(&port)
         };
         let rules = rules
@@ -161,7 +165,8 @@ impl World {
 }
 
 fn sidecar(children: &Children) -> &Value {
-    &children.stateful_set["spec"]["template"]["spec"]["containers"][0]
+    let pod = &children.stateful_set["spec"]["template"]["spec"];
+    pod.pointer("/initContainers/0").unwrap_or(&pod["containers"][0])
 }
 
 fn has_flag(children: &Children, flag: &str) -> bool {
@@ -169,12 +174,16 @@ fn has_flag(children: &Children, flag: &str) -> bool {
 }
 
 fn secured() -> Value {
-    json!({"tls": {}, "auth": {"localUser": "app"}})
+    json!({"access": {"scope": "Open"}, "tls": {}, "auth": {"localUser": "app"}})
+}
+
+fn application() -> Value {
+    json!({"spec": {"containers": [{"name": "app", "image": "x"}]}})
 }
 
 #[test]
 fn a_spec_without_the_new_fields_gets_no_new_flags() {
-    let children = World::new(json!({"clients": {}}), AccessScope::Namespace).apply();
+    let children = World::new(json!({"access": {}, "clients": {}}), AccessScope::Namespace).apply();
     let arguments: Vec<String> = serde_json::from_value(sidecar(&children)["args"].clone()).unwrap();
     assert_eq!(PortFlags::among(&arguments), PortFlags::default());
     assert_eq!(arguments.len(), 12, "{arguments:?}");
@@ -194,8 +203,8 @@ fn each_setting_becomes_its_flag() {
         (json!({"tls": {}}), "--cert-file=/etc/outrigger/client-certs/tls.crt", true),
         (json!({"tls": {}}), "--client-cert-optional", true),
         (json!({"tls": {}}), trusted, true),
-        (json!({"tls": {}}), https, true),
-        (json!({"tls": {"mode": "Permissive"}}), https, false),
+        (json!({"access": {}, "tls": {}}), https, true),
+        (json!({"access": {}, "tls": {"mode": "Permissive"}}), https, false),
         (json!({"tls": {"mode": "Permissive"}}), "--client-plaintext=all", true),
         (json!({"tls": {"secretName": "own"}}), "--key-file=/etc/outrigger/server-tls/tls.key", true),
         (json!({"tls": {"clientCertificates": "None"}}), trusted, false),
@@ -214,7 +223,7 @@ fn each_setting_becomes_its_flag() {
         (json!({"clients": {"maxConcurrentStreams": 0}}), "--max-concurrent-streams=0", true),
         (json!({"clients": {"maxWatchStreams": 9}}), "--max-watch-streams=9", true),
     ] {
-        let children = World::new(spec.clone(), AccessScope::Open).apply();
+        let children = World::new(spec.clone(), AccessScope::Namespace).apply();
         assert_eq!(has_flag(&children, flag), expected, "{spec}: {flag}");
     }
 }
@@ -233,7 +242,7 @@ fn in_an_older_cluster_a_memory_limit_lowers_the_client_limits_that_the_spec_doe
         (limited("3Gi", json!({"maxConnections": 16384})), vec![(streams, "3584")]),
         (limited("4779Mi", json!({})), vec![]),
     ] {
-        let set = World::new(spec.clone(), AccessScope::Open).apply().stateful_set;
+        let set = World::new(spec.clone(), AccessScope::Namespace).apply().stateful_set;
         let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
         let found: Vec<_> = variables
             .iter()
@@ -248,8 +257,8 @@ fn in_an_older_cluster_a_memory_limit_lowers_the_client_limits_that_the_spec_doe
 fn clients_are_told_an_endpoint_that_the_certificate_covers() {
     let service = "orders-client.default.svc.cluster.local";
     for (spec, endpoint) in [
-        (json!({"tls": {"mode": "Permissive"}}), format!("{service}:2379")),
-        (json!({"tls": {}}), format!("https://{service}:2379")),
+        (json!({"access": {}, "tls": {"mode": "Permissive"}}), format!("{service}:2379")),
+        (json!({"access": {}, "tls": {}}), format!("https://{service}:2379")),
         (json!({"tls": {}, "access": {"scope": "Pod"}}), "127.0.0.1:2379".to_owned()),
     ] {
         assert_eq!(World::running(spec).apply().config.data.unwrap()["ETCDCTL_ENDPOINTS"], endpoint);
@@ -270,7 +279,7 @@ fn clients_are_told_an_endpoint_that_the_certificate_covers() {
 
 #[test]
 fn a_cluster_created_with_auth_is_never_open() {
-    let mut world = World::new(secured(), AccessScope::Open);
+    let mut world = World::new(secured(), AccessScope::Namespace);
     assert!(has_flag(&world.apply(), "--require-auth"));
     world.restart(3);
     assert_eq!((world.goal(), world.open_access()), (AuthGoal::Enable, (false, "AuthRequired")));
@@ -282,7 +291,7 @@ fn a_cluster_created_with_auth_is_never_open() {
 
 #[test]
 fn a_running_cluster_is_secured_in_one_update_and_only_after_its_last_pod() {
-    let mut world = World::running(json!({}));
+    let mut world = World::running(json!({"access": {"scope": "Open"}}));
     let first = world.edit(secured());
     assert!(has_flag(&first, "--local-user=app") && !has_flag(&first, "--require-auth"));
     world.restart(2);
@@ -329,15 +338,21 @@ fn replacing_a_scope_with_auth_in_one_edit_leaves_no_gap() {
 fn the_policy_neither_widens_nor_narrows_what_the_spec_does_not_name() {
     let (everyone, nobody, namespace) = (json!(["everyone"]), json!([]), json!([{"podSelector": {}}]));
     let team = json!({"namespaceSelector": {"matchExpressions": [{"key": "team", "operator": "Exists"}]}});
+    let operator =
+        json!({"key": "app.kubernetes.io/name", "operator": "NotIn", "values": ["outrigger-operator"]});
+    let of_team = json!({"namespaceSelector": team["namespaceSelector"], "podSelector": {"matchExpressions": [operator]}});
     let members = json!({"podSelector": {"matchLabels": {"outrigger.dev/cluster": "orders"}}});
     for (access, default, without_policy, with_default_deny) in [
-        (json!(null), AccessScope::Open, &everyone, &nobody),
-        (json!(null), AccessScope::Namespace, &namespace, &nobody),
         (json!({"scope": "Open"}), AccessScope::Pod, &everyone, &nobody),
-        (json!({"scope": "Pod"}), AccessScope::Open, &nobody, &nobody),
-        (json!({}), AccessScope::Open, &namespace, &namespace),
-        (json!({"scope": "Peers"}), AccessScope::Open, &json!([members]), &json!([members])),
-        (json!({"from": [team]}), AccessScope::Open, &json!([members, team]), &json!([members, team])),
+        (json!({"scope": "Pod"}), AccessScope::Namespace, &nobody, &nobody),
+        (json!({}), AccessScope::Namespace, &namespace, &namespace),
+        (json!({"scope": "Peers"}), AccessScope::Namespace, &json!([members]), &json!([members])),
+        (
+            json!({"from": [team]}),
+            AccessScope::Namespace,
+            &json!([members, of_team]),
+            &json!([members, of_team]),
+        ),
     ] {
         let mut world = World::new(json!({"access": access}), default);
         world.apply();
@@ -373,7 +388,7 @@ fn other_policies_count_as_kubernetes_applies_them() {
         (allowing(json!({"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]})), true, true),
     ] {
         let spec = json!({"access": {}, "template": {"metadata": {"labels": {"app": "shop"}}}});
-        for mut world in [World::running(spec.clone()), World::new(spec, AccessScope::Open)] {
+        for mut world in [World::running(spec.clone()), World::new(spec, AccessScope::Namespace)] {
             world.add_policy(policy.clone());
             world.apply();
             assert_eq!(
@@ -383,27 +398,88 @@ fn other_policies_count_as_kubernetes_applies_them() {
             );
         }
     }
-    let mut world = World::new(json!({"access": {}}), AccessScope::Open);
+    let mut world = World::new(json!({"access": {}}), AccessScope::Namespace);
     world.settings.network_policies = false;
     assert_eq!(world.open_access(), (true, "NetworkPoliciesDisabled"));
 }
 
 #[test]
-fn a_cluster_keeps_its_default_when_only_its_volumes_remain() {
-    for is_older in [true, false] {
-        let mut world = World::new(json!({}), AccessScope::Namespace);
+fn no_label_of_stored_volumes_opens_a_cluster_beyond_its_namespace() {
+    let namespace = json!([{"podSelector": {}}]);
+    for (label, has_application, is_pod) in [
+        (None, false, false),
+        (Some("Open"), false, false),
+        (Some("Namespace"), false, false),
+        (Some("Pod"), false, true),
+        (None, true, true),
+        (Some("Open"), true, true),
+        (Some("Namespace"), true, true),
+    ] {
+        let spec = if has_application { json!({"template": application()}) } else { json!({}) };
+        let mut world = World::new(spec, AccessScope::Namespace);
         world.apply();
-        if is_older {
-            world.claims[0].metadata.labels.as_mut().unwrap().remove(DEFAULT_ACCESS_LABEL);
-            world.add_policy(json!({"podSelector": {}}));
-        }
-        (world.set, world.generated, world.settings.default_access) = (None, None, AccessScope::Pod);
+        let labels = world.claims[0].metadata.labels.as_mut().unwrap();
+        labels.remove(DEFAULT_ACCESS_LABEL);
+        labels.extend(label.map(|label| (DEFAULT_ACCESS_LABEL.to_owned(), label.to_owned())));
+        (world.set, world.generated) = (None, None);
+        // The first reconcile has only the PVCs, and the second has the StatefulSet.
         for _ in 0..2 {
-            assert!(!has_flag(&world.apply(), "--listen-client=127.0.0.1:2379"));
-            let expected = if is_older { json!(["everyone"]) } else { json!([{"podSelector": {}}]) };
-            assert_eq!((world.admitted(2379), world.open_access().0), (expected, is_older));
+            assert_eq!(world.posture().error, None);
+            assert_eq!(has_flag(&world.apply(), "--listen-client=127.0.0.1:2379"), is_pod, "{label:?}");
+            assert_eq!(world.admitted(2379), if is_pod { json!([]) } else { namespace.clone() }, "{label:?}");
         }
     }
+}
+
+#[test]
+fn a_new_cluster_admits_other_pods_only_if_its_spec_says_so() {
+    let auth = json!({"enabled": true});
+    for (spec, is_refused, scope) in [
+        (json!({}), true, AccessScope::Pod),
+        (json!({"tls": {}, "auth": {"enabled": false}}), true, AccessScope::Pod),
+        (json!({"template": {"spec": {"containers": []}}}), true, AccessScope::Pod),
+        (json!({"template": application()}), false, AccessScope::Pod),
+        (json!({"template": application(), "tls": {}, "auth": auth}), false, AccessScope::Pod),
+        (json!({"tls": {}, "auth": auth}), false, AccessScope::Namespace),
+        (json!({"template": application(), "access": {}}), false, AccessScope::Namespace),
+    ] {
+        let world = World::new(spec.clone(), AccessScope::Namespace);
+        let posture = world.posture();
+        assert_eq!(
+            (posture.error.is_some(), posture.exposure.scope(&world.wanted())),
+            (is_refused, scope),
+            "{spec}"
+        );
+    }
+    for spec in [json!({"template": application()}), json!({"access": {"scope": "Peers"}})] {
+        let mut world = World::running(spec);
+        assert!(
+            has_flag(&world.edit(json!({})), "--listen-client=127.0.0.1:2379"),
+            "removing a field opens nothing"
+        );
+    }
+}
+
+#[test]
+fn a_policy_that_is_not_enforced_is_open_access_unless_the_members_protect_the_keys() {
+    for (spec, expected) in [
+        (json!({"access": {}}), (true, "NetworkPolicyNotEnforced")),
+        (json!({"access": {"scope": "Peers"}}), (true, "NetworkPolicyNotEnforced")),
+        (json!({"template": application()}), (false, "PodOnly")),
+        (json!({"tls": {}, "auth": {}}), (false, "AuthRequired")),
+    ] {
+        let world = World::running(spec);
+        let verdict = world.posture().open_access(&world.settings, false, Enforcement::NotEnforced);
+        assert_eq!((verdict.holds, verdict.reason.as_str()), expected);
+        assert_eq!(world.posture().relies_on_policies(false), expected.0);
+    }
+    let mut world = World::new(json!({"access": {}}), AccessScope::Namespace);
+    world.settings.operator_namespace = "default".to_owned();
+    world.apply();
+    assert_eq!(
+        world.admitted(2379)[0]["podSelector"]["matchExpressions"][0]["values"],
+        json!(["outrigger-operator"])
+    );
 }
 
 #[test]
@@ -453,7 +529,8 @@ fn the_auth_condition_is_true_only_if_a_leader_said_so() {
 
 #[test]
 fn plaintext_credentials_and_a_former_local_user_last_until_the_last_pod_is_updated() {
-    let mut world = World::running(json!({"auth": {"allowPlaintext": true, "localUser": "a$b"}}));
+    let mut world =
+        World::running(json!({"access": {}, "auth": {"allowPlaintext": true, "localUser": "a$b"}}));
     world.edit(json!({"tls": {}, "auth": {"localUser": "app"}}));
     world.restart(2);
     assert!(world.posture().plaintext_credentials().is_some());

@@ -7,8 +7,51 @@ use crate::cluster::facts::Facts;
 use crate::cluster::recovery::Stage;
 use crate::cluster::validate::Wanted;
 use crate::crd::RaftClusterStatus;
-use crate::crd::conditions::{AUTH_ENABLED, Reason, Verdict};
+use crate::crd::conditions::{AUTH_ENABLED, OPEN_ACCESS, Reason, Verdict};
 use crate::crd::recovery::RecoveryStatus;
+
+/// What happened when the operator, which no generated policy admits, connected to the client port.
+///
+/// Kubernetes accepts a NetworkPolicy even if the network plugin ignores it, so only such an attempt can tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Enforcement {
+    /// No member has been ready.
+    #[default]
+    Untested,
+    /// Every ready member's port was closed to it.
+    Enforced,
+    /// It has connected.
+    NotEnforced,
+}
+
+impl Enforcement {
+    /// What to assume until a member is ready. A known leak is not forgotten.
+    #[must_use]
+    pub fn recorded(status: &RaftClusterStatus) -> Self {
+        let reason = Reason::NetworkPolicyNotEnforced.as_str();
+        let leaks =
+            status.conditions.iter().any(|found| found.type_ == OPEN_ACCESS && found.reason == reason);
+        if leaks { Self::NotEnforced } else { Self::Untested }
+    }
+
+    fn verdict(self) -> Verdict {
+        match self {
+            Self::Untested => Verdict::no(
+                Reason::NetworkPolicy,
+                "NetworkPolicies restrict the client port; whether they are enforced is tested once a member is ready",
+            ),
+            Self::Enforced => Verdict::no(
+                Reason::NetworkPolicy,
+                "NetworkPolicies restrict the client port, and are enforced; admitted clients need no credentials",
+            ),
+            Self::NotEnforced => Verdict::yes(
+                Reason::NetworkPolicyNotEnforced,
+                "the operator could connect to the client port, so unless a rule of yours admits its pod, the network plugin does not \
+                 enforce NetworkPolicies and any pod can read and write every key: set spec.auth, or spec.access.scope: Pod",
+            ),
+        }
+    }
+}
 
 /// Whether authentication was enabled when a leader last reported it.
 #[must_use]
@@ -43,21 +86,43 @@ impl Posture {
             .then(|| Verdict::yes(Reason::TLSNotRequired, message))
     }
 
+    /// Whether nothing but NetworkPolicies keeps other pods from the keys.
+    #[must_use]
+    pub fn relies_on_policies(&self, is_auth_enabled: bool) -> bool {
+        self.is_restricted && self.own_protection(is_auth_enabled).is_none()
+    }
+
+    /// The condition `OpenAccess`, if the members protect the keys themselves.
+    fn own_protection(&self, is_auth_enabled: bool) -> Option<Verdict> {
+        let (reason, message) = if is_auth_enabled {
+            (Reason::AuthEnabled, "clients outside the pod must authenticate")
+        } else if self.enforces(PortFlags::requires_auth) {
+            (Reason::AuthRequired, "clients are rejected until authentication is enabled")
+        } else if self.enforces(PortFlags::requires_certificates) {
+            (Reason::ClientCertificatesRequired, "clients outside the pod need a certificate")
+        } else if self.enforces(PortFlags::binds_loopback) {
+            (
+                Reason::PodOnly,
+                "only the pod's own containers can connect to the client port; spec.access admits others",
+            )
+        } else {
+            return None;
+        };
+        Some(Verdict::no(reason, message))
+    }
+
     /// The condition `OpenAccess`: whether any pod can connect and needs no credentials.
     #[must_use]
-    pub fn open_access(&self, settings: &Settings, is_auth_enabled: bool) -> Verdict {
-        if is_auth_enabled {
-            Verdict::no(Reason::AuthEnabled, "clients outside the pod must authenticate")
-        } else if self.enforces(PortFlags::requires_auth) {
-            Verdict::no(Reason::AuthRequired, "clients are rejected until authentication is enabled")
-        } else if self.enforces(PortFlags::requires_certificates) {
-            Verdict::no(Reason::ClientCertificatesRequired, "clients outside the pod need a certificate")
-        } else if self.enforces(PortFlags::binds_loopback) {
-            Verdict::no(Reason::PodOnly, "the client port listens on loopback only")
+    pub fn open_access(
+        &self,
+        settings: &Settings,
+        is_auth_enabled: bool,
+        enforcement: Enforcement,
+    ) -> Verdict {
+        if let Some(verdict) = self.own_protection(is_auth_enabled) {
+            verdict
         } else if self.is_restricted {
-            let message = "NetworkPolicies restrict the client port, if the network plugin enforces them; \
-                           admitted clients need no credentials";
-            Verdict::no(Reason::NetworkPolicy, message)
+            enforcement.verdict()
         } else if settings.network_policies {
             let message = "any pod in the Kubernetes cluster can read and write every key: set spec.access or \
                            spec.auth, and check that no other NetworkPolicy admits everyone to port 2379";

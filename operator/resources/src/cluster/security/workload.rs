@@ -9,6 +9,8 @@ use serde_json::Value;
 
 use crate::cluster::build::{self, DEFAULT_ACCESS_LABEL, PortFlags, SERVER_TLS_VOLUME, SIDECAR};
 use crate::cluster::ids::ClusterName;
+use crate::cluster::leader_service::labels::ROLE_LABEL;
+use crate::cluster::validate::Wanted;
 use crate::cluster::volumes::template_labels;
 use crate::crd::{AccessScope, RaftCluster};
 
@@ -71,17 +73,28 @@ impl Workload<'_> {
         replicas.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(0)
     }
 
-    /// The default scope that the cluster was created with, or `for_new` if it is new. `None` if it is older than `spec.access`.
+    /// Whether the cluster has never had a StatefulSet, or has lost it with all volumes.
+    pub(super) fn is_new(&self) -> bool {
+        self.set.is_none() && self.claims.is_empty()
+    }
+
+    /// The scope without `spec.access`. `with_auth` is the operator's setting.
     ///
-    /// It is a label of the PVCs, because they are all that remains when the RaftCluster is deleted and applied again.
-    pub(super) fn default_access(&self, for_new: AccessScope) -> Option<AccessScope> {
+    /// Without an application and credentials, it depends on how the cluster was created. That is a label of the PVCs, because they are all
+    /// that remains when the RaftCluster is deleted and applied again.
+    pub(super) fn default_access(&self, wanted: &Wanted, with_auth: AccessScope) -> AccessScope {
+        if wanted.has_application {
+            return AccessScope::Pod;
+        }
+        if wanted.wants_auth() {
+            return with_auth;
+        }
         let label = match self.set {
-            Some(set) => template_labels(set)?.get(DEFAULT_ACCESS_LABEL),
-            None if self.claims.is_empty() => return Some(for_new),
+            _ if self.is_new() => return AccessScope::Pod,
+            Some(set) => template_labels(set).and_then(|labels| labels.get(DEFAULT_ACCESS_LABEL)),
             None => self.claims.iter().find_map(|claim| claim.labels().get(DEFAULT_ACCESS_LABEL)),
         };
-        // An edited label must not open the cluster.
-        label.map(|name| AccessScope::default_named(name).unwrap_or(AccessScope::Namespace))
+        label.and_then(|name| AccessScope::default_named(name)).unwrap_or(AccessScope::Namespace)
     }
 
     /// The labels of each pod, or of the template if there is no pod. Applications add labels to their own pods.
@@ -90,14 +103,35 @@ impl Workload<'_> {
         cluster: &RaftCluster,
         name: &ClusterName,
     ) -> Vec<BTreeMap<String, String>> {
-        let mut template = build::labels_of(name);
-        let own = cluster.spec.template.pointer("/metadata/labels").and_then(Value::as_object);
-        let own = own.into_iter().flatten().filter(|(key, _)| *key != build::CLUSTER_LABEL);
-        template.extend(own.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
         if self.pods.is_empty() {
-            vec![template]
+            vec![new_pod_labels(cluster, name)]
         } else {
             self.pods.iter().chain(&self.others).map(|pod| pod.labels().clone()).collect()
         }
     }
+
+    /// The labels that each of the StatefulSet's pods would have as the leader.
+    pub(super) fn leader_labels(
+        &self,
+        cluster: &RaftCluster,
+        name: &ClusterName,
+    ) -> Vec<BTreeMap<String, String>> {
+        let mut pods: Vec<_> = self.pods.iter().map(|pod| pod.labels().clone()).collect();
+        if pods.is_empty() {
+            pods.push(new_pod_labels(cluster, name));
+        }
+        for labels in &mut pods {
+            labels.insert(ROLE_LABEL.to_owned(), "leader".to_owned());
+            labels.insert(build::LEADER_LABEL.to_owned(), name.0.clone());
+        }
+        pods
+    }
+}
+
+fn new_pod_labels(cluster: &RaftCluster, name: &ClusterName) -> BTreeMap<String, String> {
+    let mut labels = build::labels_of(name);
+    let own = cluster.spec.template.pointer("/metadata/labels").and_then(Value::as_object);
+    let own = own.into_iter().flatten().filter(|(key, _)| *key != build::CLUSTER_LABEL);
+    labels.extend(own.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))));
+    labels
 }

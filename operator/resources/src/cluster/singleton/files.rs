@@ -1,16 +1,37 @@
 //! Turns the wrapper's report about the files into `status.singleton.files` and conditions. Pure.
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use outrigger_settings::files::Report;
+use outrigger_settings::files::{OWNER_VARIABLE, Report};
 
+use crate::cluster::build::has_files;
 use crate::cluster::status::{Findings, Severity};
+use crate::crd::RaftCluster;
 use crate::crd::conditions::{Reason, Verdict};
 use crate::crd::singleton::SingletonStatus;
 use crate::crd::singleton_files::{FilesStatus, UpgradeStatus};
 
 /// A busy program changes the figures all the time, and each change of the status is a write to the API server.
 const FIGURES_EVERY: SignedDuration = SignedDuration::from_secs(15);
+
+/// The mark of this RaftCluster's files, which lasts for as long as its spec has `files`.
+///
+/// A change would restart the pods and make `waitForImport` wait. So the value comes from the StatefulSet `set`, even if that names none,
+/// and from the status while the StatefulSet is recreated.
+#[must_use]
+pub fn owner(cluster: &RaftCluster, set: Option<&StatefulSet>) -> Option<String> {
+    cluster.spec.singleton.as_ref()?.files.as_ref()?;
+    let pod = set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
+    let wrapped = pod.into_iter().flat_map(|pod| &pod.containers).find(|container| has_files(container));
+    let live = wrapped.map(|container| {
+        let variable = container.env.iter().flatten().find(|variable| variable.name == OWNER_VARIABLE);
+        variable.and_then(|variable| variable.value.clone()).unwrap_or_default()
+    });
+    let recorded = || cluster.status.as_ref()?.singleton.as_ref()?.files_owner.clone();
+    let new = || Some(format!("{}/{}", cluster.metadata.uid.as_ref()?, cluster.metadata.generation?));
+    live.or_else(recorded).or_else(new)
+}
 
 /// `report` is from the pod of `status`, and `None` if that has not responded.
 #[must_use]

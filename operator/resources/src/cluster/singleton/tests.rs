@@ -21,6 +21,11 @@ fn response(candidates: &[(&str, i64, &str)]) -> SingletonResponse {
     }
 }
 
+fn with_standby(mut active: SingletonResponse) -> SingletonResponse {
+    active.candidates.extend(response(&[("orders-1", 99, "standby")]).candidates);
+    active
+}
+
 fn reconcile(
     mut facts: Facts,
     response: Option<SingletonResponse>,
@@ -34,16 +39,23 @@ fn reconcile(
         .unwrap();
     let now = Time(Timestamp::from_second(second).unwrap());
     let before = previous.singleton.clone().unwrap_or_default();
-    let found = observe(
-        &Observed { wanted: &wanted, response, pods: BTreeMap::new(), previous: before, now: now.0 },
-        &mut facts,
-    );
+    let pod = |version: &str| -> Pod {
+        serde_json::from_value(
+            json!({"metadata": {"uid": version, "annotations": {PROGRAM_VERSION_ANNOTATION: version}}}),
+        )
+        .unwrap()
+    };
+    let (old, new) = (pod("old"), pod(&wanted.version));
+    let pods = [(PodId::main(0), &old), (PodId::main(1), &new), (PodId::main(2), &old)].into();
+    let found =
+        observe(&Observed { wanted: &wanted, response, pods, previous: before, now: now.0 }, &mut facts);
     let context = Context { previous, generation: Some(1), now: &now };
     let mut findings = Findings::default();
     let mut status = status::draft(&facts, &Decision::Settled, &mut findings, context);
-    find(&mut findings, &found);
+    status.singleton = Some(record(&found, &facts, &Decision::Settled));
+    find(&mut findings, &mut status, &facts, None);
     findings.write(&mut status, context);
-    RaftClusterStatus { singleton: Some(record(&found, &facts, &Decision::Settled)), ..status }
+    status
 }
 
 fn condition(status: &RaftClusterStatus, kind: &str) -> String {
@@ -71,6 +83,7 @@ fn the_cluster_is_ready_only_while_the_program_is() {
         (unrenewed, crd::Phase::Degraded, "expires at 1970-01-01T00:00:03Z"),
         (held, crd::Phase::Degraded, "expires at 1970-01-01T00:01:41Z"),
     ] {
+        let response = if response.candidates.is_empty() { response } else { with_standby(response) };
         let mut facts = healthy(3);
         facts.pods.get_mut(&PodId::main(2)).unwrap().containers_ready = false;
         let status = reconcile(facts.clone(), Some(response), &RaftClusterStatus::default(), 0);
@@ -81,6 +94,63 @@ fn the_cluster_is_ready_only_while_the_program_is() {
         );
         assert_eq!(status.phase, Some(phase), "{found}");
         assert_eq!(reconcile(facts, None, &status, 1), status, "one failed call changes nothing");
+    }
+}
+
+#[test]
+fn the_cluster_is_degraded_unless_another_pod_can_take_over() {
+    let (active, updated, old) =
+        (("orders-0", 5, "verified"), ("orders-1", 6, "standby"), ("orders-2", 7, "standby"));
+    let after = |previous: &RaftClusterStatus, candidates: &[(&str, i64, &str)]| {
+        reconcile(healthy(3), Some(response(candidates)), previous, 0)
+    };
+    let summary = |status: &RaftClusterStatus| {
+        (status.singleton.as_ref().unwrap().standbys.join(" "), status.fault_tolerance, status.phase.unwrap())
+    };
+    let healthy_status = after(&RaftClusterStatus::default(), &[active, old, updated]);
+    assert_eq!(summary(&healthy_status), ("orders-1 orders-2".to_owned(), 1, crd::Phase::Healthy));
+
+    let alone = after(&healthy_status, &[active, ("stranger", 8, "standby")]);
+    assert_eq!(summary(&alone), (String::new(), 0, crd::Phase::Degraded));
+    assert!(
+        condition(&alone, DEGRADED)
+            .starts_with("True NoStandby: no standby works, so the program would not fail over")
+    );
+    assert!(condition(&alone, READY).starts_with("False NoStandby"));
+
+    let trying = after(&healthy_status, &[("orders-1", 6, "starting"), ("orders-0", 8, "standby")]);
+    let failed = after(&trying, &[("orders-0", 8, "verified"), ("orders-1", 9, "standby")]);
+    assert_eq!(summary(&failed), (String::new(), 0, crd::Phase::Degraded));
+    assert!(condition(&failed, DEGRADED).ends_with("the new version has failed"));
+
+    let single = reconcile(healthy(1), Some(response(&[active])), &RaftClusterStatus::default(), 0);
+    assert_eq!(summary(&single), (String::new(), 0, crd::Phase::Healthy), "the spec asks for no standby");
+}
+
+#[test]
+fn the_files_owner_is_new_only_when_the_files_are() {
+    let set = |command: &[&str], owner: Option<&str>| {
+        let env = Vec::from_iter(owner.map(|owner| json!({"name": "OUTRIGGER_FILES_OWNER", "value": owner})));
+        let command = [&["/outrigger-elect/outrigger", "elect"], command].concat();
+        let pod = json!({"containers": [{"name": "a", "command": command, "env": env}]});
+        Some(serde_json::from_value(json!({"spec": {"selector": {}, "template": {"spec": pod}}})).unwrap())
+    };
+    for (has_files, set, recorded, expected) in [
+        (true, None, None, Some("uid/7")),
+        (true, None, Some("uid/1"), Some("uid/1")),
+        (true, set(&["--files=/v", "--"], Some("orphaned/1")), None, Some("orphaned/1")),
+        (true, set(&["--files=/v", "--"], None), None, Some("")),
+        (true, None, Some(""), Some("")),
+        (true, set(&["--", "--files=/v"], None), None, Some("uid/7")),
+        (false, set(&["--files=/v", "--"], Some("uid/1")), Some("uid/1"), None),
+    ] {
+        let singleton = json!({"container": "a", "files": has_files.then(|| json!({"volume": "v"}))});
+        let cluster = json!({
+            "apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "metadata": {"uid": "uid", "generation": 7},
+            "spec": {"singleton": singleton}, "status": {"singleton": {"filesOwner": recorded}},
+        });
+        let found = files::owner(&serde_json::from_value(cluster).unwrap(), set.as_ref());
+        assert_eq!(found.as_deref(), expected, "{set:?} {recorded:?}");
     }
 }
 
@@ -129,7 +199,12 @@ fn repeated_handovers_degrade_the_cluster_for_five_minutes_unless_it_is_updated(
         let mut facts = healthy(3);
         facts.pods.get_mut(&PodId::main(2)).unwrap().outdated = is_updating;
         let at = |token, previous: &RaftClusterStatus, second| {
-            reconcile(facts.clone(), Some(response(&[("orders-0", token, "verified")])), previous, second)
+            reconcile(
+                facts.clone(),
+                Some(with_standby(response(&[("orders-0", token, "verified")]))),
+                previous,
+                second,
+            )
         };
         let third = (0..4).fold(RaftClusterStatus::default(), |status, token| at(token, &status, token * 10));
         assert!(condition(&third, DEGRADED).starts_with("False"));
@@ -183,7 +258,7 @@ fn blocked_files_and_a_failed_upgrade_are_in_the_conditions() {
         let context = Context { previous: &RaftClusterStatus::default(), generation: Some(1), now: &now };
         let mut findings = Findings::default();
         let mut status = status::draft(&healthy(3), &decision, &mut findings, context);
-        find(&mut findings, &found);
+        find_program(&mut findings, &found);
         findings.write(&mut status, context);
         [READY, DEGRADED].map(|kind| condition(&status, kind))
     };

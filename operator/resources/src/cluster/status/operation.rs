@@ -68,7 +68,10 @@ fn is_unfinished(operation: &OperationStatus, facts: &Facts, counts: &Counts<'_>
 
 /// During a rolling update, a pod that is not in step is part of the update: it was restarted for its new template, or will be.
 fn of_roll(facts: &Facts, wait: &Wait, previous: &RaftClusterStatus) -> Option<About> {
-    if let Wait::RestartedNotReady { pods } | Wait::MinReadySeconds { pods } = wait {
+    if let Wait::RestartedNotReady { pods }
+    | Wait::RestartedStarting { pods }
+    | Wait::MinReadySeconds { pods } = wait
+    {
         return Some((OperationType::Update, pods.first().cloned()));
     }
     if let Wait::NewVersionFailed { pod, .. } = wait {

@@ -68,6 +68,7 @@ fn of_wait(wait: &Wait, counts: &Counts<'_>) -> Phase {
         | Wait::Leaving { .. }
         | Wait::UnknownMember { .. }
         | Wait::RestartedNotReady { .. }
+        | Wait::RestartedStarting { .. }
         | Wait::MinReadySeconds { .. }
         | Wait::RemovesApplicationLeader { .. }
         | Wait::OtherPodsNotReady { .. }

@@ -2,6 +2,7 @@
 //!
 //! The operator's flag would override such a variable, or the variable would change what the operator relies on.
 
+use outrigger_settings::files::OWNER_VARIABLE;
 use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS, SetBy};
 
 use super::Invalid;
@@ -21,7 +22,7 @@ pub(super) fn errors(variables: &[SidecarEnvVar]) -> impl Iterator<Item = Invali
 fn remedy(variable: &str) -> Option<String> {
     let set_by = match variable {
         "POD_NAME" => return Some("remove it; $(POD_NAME) is already defined".to_owned()),
-        CONFIG_VARIABLE => SetBy::Operator,
+        CONFIG_VARIABLE | OWNER_VARIABLE => SetBy::Operator,
         _ => SETTINGS.iter().find(|setting| setting.variable == variable)?.set_by,
     };
     match set_by {

@@ -38,6 +38,7 @@ impl Invalid {
             | Self::Singleton { .. }
             | Self::Files { .. }
             | Self::ArbiterTemplate { .. }
+            | Self::NoAccess
             | Self::HostNetwork => Part::PodTemplate,
         }
     }

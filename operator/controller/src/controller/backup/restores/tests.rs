@@ -36,7 +36,7 @@ async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
         operator_namespace: "outrigger-system".into(),
         user_ids: true,
         network_policies: true,
-        default_access: outrigger_resources::crd::AccessScope::Open,
+        default_access: outrigger_resources::crd::AccessScope::Namespace,
     };
     assert_eq!(
         stage((&api.client(), &settings), (live, &wanted), (PodId::main(0), member)).await.unwrap(),

@@ -23,7 +23,7 @@ fn options() -> Options {
             operator_namespace: "system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: AccessScope::Open,
+            default_access: AccessScope::Namespace,
         },
         lifetimes: Lifetimes { authority: 3600, leaf: 600, overlap: 60 },
         rolls_at_once: NonZeroU16::MIN,

@@ -69,7 +69,7 @@ async fn reconciled(api: &FakeApi) -> RaftBackupStatus {
             operator_namespace: "outrigger-system".into(),
             user_ids: true,
             network_policies: true,
-            default_access: outrigger_resources::crd::AccessScope::Open,
+            default_access: outrigger_resources::crd::AccessScope::Namespace,
         },
         lifetimes: Lifetimes::default(),
         teller: Teller::new(client.clone(), "test"),

@@ -4,7 +4,7 @@ use outrigger_resources::cluster::budget;
 use outrigger_resources::cluster::build::{self, Blueprint};
 use outrigger_resources::cluster::ids::Pool;
 use outrigger_resources::cluster::plan::{Decision, are_voters_settled};
-use outrigger_resources::cluster::security::{AuthState, Posture};
+use outrigger_resources::cluster::security::{AuthState, Enforcement, Posture};
 use outrigger_resources::cluster::validate::{Part, disables};
 use outrigger_resources::cluster::volumes::{kept_cluster, templates};
 
@@ -28,6 +28,7 @@ pub(super) struct Changes {
     pub(super) due: Vec<Due>,
     pub(super) leader_service: LeaderService,
     pub(super) auth: AuthState,
+    pub(super) enforcement: Enforcement,
 }
 
 impl Changes {
@@ -142,7 +143,7 @@ pub(super) async fn objects(
 }
 
 fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Blueprint<'a> {
-    let Snapshot { request, objects, facts, security, .. } = snapshot;
+    let Snapshot { request, objects, facts, security, singleton, .. } = snapshot;
     Blueprint {
         wanted: &request.wanted,
         spec: &request.live.spec,
@@ -162,6 +163,8 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Bl
         }),
         kept_cluster: kept_cluster(objects.voter_claims(), facts.founding.cluster()),
         exposure: security.posture.exposure,
+        gate_rules: &security.posture.gate_rules,
+        files_owner: singleton.as_ref().and_then(|status| status.files_owner.as_deref()).unwrap_or_default(),
         server_ca: security.tls.server_ca.as_deref(),
         settings: &request.tools.settings,
     }
@@ -181,7 +184,7 @@ fn reach(snapshot: &Snapshot<'_>, PoolView { wanted, observed, .. }: PoolView<'_
         && snapshot.request.live.spec.arbiter.is_none()
         && !snapshot.facts.recovery.is_active();
     // The pods of a new cluster wait for their certificate, which cert-manager may still be issuing.
-    let keeps_template = disables(&snapshot.request.errors, Part::PodTemplate)
+    let keeps_template = disables(&snapshot.errors, Part::PodTemplate)
         || ((is_leaving || security.lacks_certificate()) && observed.set.is_some());
     let Posture { keeps_policy, needs_policy, .. } = security.posture;
     Reach { with_set, keeps_template, keeps_policy, needs_policy }

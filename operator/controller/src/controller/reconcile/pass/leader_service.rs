@@ -90,7 +90,7 @@ pub(super) async fn apply(
 /// Finds the condition `LeaderServiceReady`. Returns `status.leaderService`.
 pub(super) fn find(
     findings: &mut Findings,
-    snapshot @ Snapshot { request, objects, facts, singleton, .. }: &Snapshot<'_>,
+    snapshot @ Snapshot { request, objects, facts, singleton, security, .. }: &Snapshot<'_>,
     LeaderService { record: current, obstacle }: &LeaderService,
 ) -> Option<LeaderServiceStatus> {
     let Some(service) = current.clone() else {
@@ -116,6 +116,8 @@ pub(super) fn find(
         leader: route.as_ref().map_or(&Leader::Pending, |route| &route.leader),
         label_error: route.as_ref().and_then(|route| route.label_error.as_deref()),
     };
+    let refused =
+        security.posture.gate_problem.as_ref().map(|problem| Verdict::no(Reason::ClientsRefused, problem));
     let verdict = match obstacle {
         Some(Obstacle::NameConflict(object)) => Some(Verdict::no(
             Reason::NameTaken,
@@ -127,6 +129,7 @@ pub(super) fn find(
         None if request.wanted.hibernated => {
             Some(Verdict::no(Reason::Wait(WaitReason::Hibernated), "spec.hibernated is true"))
         }
+        None if refused.is_some() => refused,
         None if route.is_none() => Some(Verdict::no(
             Reason::Changing,
             format!("waiting for the members to report {}", service.source()),

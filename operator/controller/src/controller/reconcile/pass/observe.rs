@@ -24,11 +24,12 @@ pub(super) async fn observe<'a>(
     let mut objects = objects(request, &mut memory.pools).await?;
     let readiness_unknown =
         sidecar_readiness::label_pods(client, wanted, &mut objects, request.may_be_blocked).await;
-    // Without a StatefulSet there is no valid template to keep.
-    let is_stopped = disables(&request.errors, Part::Everything)
-        || (objects.main.set.is_none() && disables(&request.errors, Part::PodTemplate));
-    let acts = !is_stopped && !wanted.paused;
     let security = Security::read(request, &objects, &mut memory.certificates).await?;
+    let errors: Vec<_> = request.errors.iter().chain(&security.posture.error).cloned().collect();
+    // Without a StatefulSet there is no valid template to keep.
+    let is_stopped = disables(&errors, Part::Everything)
+        || (objects.main.set.is_none() && disables(&errors, Part::PodTemplate));
+    let acts = !is_stopped && !wanted.paused;
     let clients = security.peer.clients.as_ref();
     let mut facts = facts::gather(request, &objects, clients.map(AsRef::as_ref), acts, memory).await?;
     let singleton = singleton::observe(request, &objects, clients.map(AsRef::as_ref), &mut facts).await;
@@ -45,7 +46,7 @@ pub(super) async fn observe<'a>(
     }
     memory.placement.refresh(client, &objects, wanted.sizes).await;
     memory.budgets.refresh(client, wanted, &Vec::from_iter(objects.pods())).await;
-    Ok(Snapshot { request, objects, facts, security, singleton, is_stopped, readiness_unknown })
+    Ok(Snapshot { request, objects, facts, security, singleton, errors, is_stopped, readiness_unknown })
 }
 
 /// Reads the objects of each pool that may have any.

@@ -1,5 +1,6 @@
 //! The stage of a reconcile that collects every feature's findings into the status, and writes it.
 
+use kube::ResourceExt as _;
 use outrigger_resources::cluster::build;
 use outrigger_resources::cluster::facts::Archive;
 use outrigger_resources::cluster::founding::Founding;
@@ -18,7 +19,7 @@ use crate::controller::objects::apply::Obstacle;
 use crate::controller::objects::errors::PassError;
 use crate::controller::objects::{client_ca, events, status};
 use crate::controller::observed::observe::Observed;
-use crate::controller::observed::{containers, obstacles};
+use crate::controller::observed::{containers, obstacles, pod_status};
 
 /// Makes the status without its new conditions, and adds those to `findings`.
 pub(super) fn draft(
@@ -33,7 +34,7 @@ pub(super) fn draft(
     storage::find(findings, snapshot);
     find_changes(findings, snapshot, changes);
     findings.raise(Severity::Changing, obstacles::starting_pods(objects));
-    security::find(findings, snapshot, &changes.auth, &memory.users);
+    security::find(findings, snapshot, changes, &memory.users);
     let leader_service = leader_service::find(findings, snapshot, &changes.leader_service);
     find_obstacles(findings, &changes.obstacles);
     findings.set(conditions::RESTORE_SKIPPED, skipped_restore(snapshot));
@@ -41,7 +42,7 @@ pub(super) fn draft(
     findings.set(conditions::QUORUM_ON_ONE_NODE, memory.placement.verdict());
     findings.set(conditions::EVICTIONS_BLOCKED, memory.budgets.verdict());
     findings.set(conditions::SIDECAR_READINESS_UNKNOWN, snapshot.readiness_unknown.clone());
-    let errors = Some(&request.errors).filter(|errors| !errors.is_empty());
+    let errors = Some(&snapshot.errors).filter(|errors| !errors.is_empty());
     let invalid =
         errors.map(|errors| Verdict::yes(Reason::SpecInvalid, describe(errors, snapshot.is_stopped)));
     let severity = if snapshot.is_stopped { Severity::Stopped } else { Severity::Blocked };
@@ -53,8 +54,11 @@ pub(super) fn draft(
     status.selector = Some(build::selector(&wanted.name) + &without_arbiter.unwrap_or_default());
     status.leader_service = leader_service;
     status.singleton = snapshot.singleton.as_ref().map(|found| singleton::record(found, facts, decision));
-    if let Some(found) = status.singleton.as_ref().filter(|_| !wanted.hibernated) {
-        singleton::find(findings, found);
+    if !wanted.hibernated {
+        let cause = objects
+            .pods()
+            .find_map(|pod| Some(format!("in {}, {}", pod.name_any(), pod_status::waiting(pod)?)));
+        singleton::find(findings, &mut status, facts, cause);
     }
     storage::write_sizes(&mut status, wanted, &objects.main);
     let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();

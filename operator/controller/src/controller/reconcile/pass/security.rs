@@ -2,21 +2,24 @@
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ListParams;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::admin_client::Callee;
 use outrigger_resources::certificates::provided::Problem;
-use outrigger_resources::cluster::build::without_other_clusters;
+use outrigger_resources::cluster::build::{CLIENT_PORT, without_other_clusters};
 use outrigger_resources::cluster::security::{
-    AuthGoal, AuthState, Inputs, Posture, Workload, is_auth_enabled, unchecked_recovery, while_recovering,
+    AuthGoal, AuthState, Enforcement, Inputs, Posture, Workload, is_auth_enabled, unchecked_recovery,
+    while_recovering,
 };
 use outrigger_resources::cluster::status::{Findings, Severity};
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict, WaitReason};
 
+use super::apply::Changes;
 use super::{Request, Snapshot};
 use crate::controller::objects::certificates::{CertificateCache, CertificateRequest, Certified};
 use crate::controller::objects::client_tls::{self, ClientTls};
 use crate::controller::objects::errors::{Doing as _, PassError};
+use crate::controller::observed::enforcement::EnforcementTest;
 use crate::controller::observed::observe::Objects;
 use crate::controller::users::{self, AuthRequest, UsersMemory};
 
@@ -27,6 +30,8 @@ pub(super) struct Security {
     pub(super) peer: Certified,
     pub(super) posture: Posture,
     pub(super) tls: ClientTls,
+    /// The resource versions of the NetworkPolicies.
+    policy_versions: Vec<String>,
 }
 
 impl Security {
@@ -59,7 +64,9 @@ impl Security {
         let adopts_volumes = observed.set.is_none() && !observed.claims.is_empty();
         tools.teller.tell(*live, Vec::from_iter(tls.ca_change.warning(&wanted.name, adopts_volumes))).await;
         peer.obstacles.extend(tls.obstacles.iter().cloned());
-        Ok(Self { peer, posture, tls })
+        let policy_versions =
+            policies.iter().flatten().filter_map(|policy| policy.resource_version()).collect();
+        Ok(Self { peer, posture, tls, policy_versions })
     }
 
     /// Whether a pod that starts with the wanted template could not serve TLS clients.
@@ -98,7 +105,7 @@ pub(super) async fn authenticate(snapshot: &Snapshot<'_>, memory: &mut UsersMemo
     let leader = leader.filter(|(_, report)| report.formed);
     let callee = leader
         .and_then(|(pod, _)| Some(Callee { pod: wanted.name.pod(pod), address: objects.address(pod)? }));
-    let Security { peer, posture, tls } = security;
+    let Security { peer, posture, tls, .. } = security;
     let request = AuthRequest {
         client: &tools.client,
         index: &tools.users,
@@ -118,8 +125,23 @@ pub(super) async fn authenticate(snapshot: &Snapshot<'_>, memory: &mut UsersMemo
     users::reconcile(request, memory).await
 }
 
+/// Tests the NetworkPolicies if nothing else protects the keys. Unless `may_wait`, it only returns the last result.
+pub(super) async fn test_policies(
+    Snapshot { request, objects, facts, security, .. }: &Snapshot<'_>,
+    may_wait: bool,
+    test: &mut EnforcementTest,
+) -> Enforcement {
+    let is_due = may_wait && security.posture.relies_on_policies(is_auth_enabled(&request.previous));
+    let is_ready = |pod| facts.pods.get(pod).is_some_and(|fact| fact.serves && fact.report().is_some());
+    let ready = objects.iter().flat_map(|set| &set.pods).filter(|(pod, _)| is_due && is_ready(*pod));
+    let members = ready.filter_map(|(_, pod)| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()).collect();
+    let tested = test.run(members, CLIENT_PORT, security.policy_versions.clone()).await;
+    tested.unwrap_or_else(|| Enforcement::recorded(&request.previous))
+}
+
 /// Finds the conditions. `Ready` is false until clients can connect as the spec says.
-pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>, auth: &AuthState, users: &UsersMemory) {
+pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>, changes: &Changes, users: &UsersMemory) {
+    let Changes { auth, enforcement, .. } = changes;
     let Snapshot { request: Request { tools, wanted, previous, .. }, facts, security, .. } = snapshot;
     let Security { posture, tls, .. } = security;
     let mut auth_enabled = posture.auth_enabled(wanted, auth, is_auth_enabled(previous));
@@ -144,5 +166,9 @@ pub(super) fn find(findings: &mut Findings, snapshot: &Snapshot<'_>, auth: &Auth
     findings.set(conditions::PLAINTEXT_CREDENTIALS, posture.plaintext_credentials().filter(|_| is_enabled));
     findings.set(conditions::TLS_READY, tls_ready);
     findings.set(conditions::AUTH_ENABLED, auth_enabled);
-    findings.set(conditions::OPEN_ACCESS, Some(posture.open_access(&tools.settings, is_enabled)));
+    findings
+        .set(conditions::OPEN_ACCESS, Some(posture.open_access(&tools.settings, is_enabled, *enforcement)));
+    let refused = posture.gate_problem.as_ref().filter(|_| !wanted.hibernated);
+    findings.degrade(refused.map(|problem| Verdict::yes(Reason::ClientsRefused, problem)));
+    findings.raise(Severity::Crashing, refused.map(|problem| Verdict::no(Reason::ClientsRefused, problem)));
 }

@@ -13,6 +13,7 @@ use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::singleton::{ProgramState, SingletonStatus};
 
 use super::{Request, Snapshot};
+use crate::controller::objects::apply::is_ours;
 use crate::controller::observed::observe::Objects;
 
 /// Asks the raft leader for the candidates, and adds them to the facts. Returns `None` if nothing is known about a singleton.
@@ -51,6 +52,9 @@ pub(super) async fn observe(
         }
         None => None,
     };
+    // The StatefulSet of a deleted RaftCluster may not be gone yet.
+    let set = objects.main.set.as_ref().filter(|set| is_ours(*set, &request.owner.uid, &request.wanted.name));
+    status.files_owner = singleton::files::owner(request.live, set);
     Some(status)
 }
 

@@ -133,6 +133,15 @@ async fn nothing_begins_without_a_valid_size_or_without_any_valid_template() {
 }
 
 #[tokio::test]
+async fn a_new_cluster_that_admits_no_client_is_not_started_and_names_the_line_to_add() {
+    let api = api(&json!({}));
+    api.remove(SET);
+    let status = reconcile(&api).await;
+    assert!(message(&status, "SpecInvalid").unwrap().contains("`access: {scope: Namespace}`"), "{status:?}");
+    assert_eq!((api.get(SET), status.operation), (None, None));
+}
+
+#[tokio::test]
 async fn the_stateful_set_changes_whenever_a_pod_of_its_predecessor_is_gone() {
     let api = api(&json!({}));
     let terminating = |(name, owner): &(&str, &str)| {

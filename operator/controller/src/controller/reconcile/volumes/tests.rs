@@ -41,7 +41,7 @@ fn running() -> FakeApi {
         operator_namespace: "outrigger-system".into(),
         user_ids: true,
         network_policies: false,
-        default_access: AccessScope::Open,
+        default_access: AccessScope::Namespace,
     };
     let mut set = build::children(Blueprint {
         wanted: &validate(&cluster).unwrap(),
@@ -56,6 +56,8 @@ fn running() -> FakeApi {
         keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
+        gate_rules: &[],
+        files_owner: "",
         server_ca: None,
         settings: &settings,
     })

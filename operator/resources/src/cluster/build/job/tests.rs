@@ -18,7 +18,7 @@ fn running(verb: Verb, spec: Value, user_ids: bool) -> Value {
         operator_namespace: "outrigger-system".into(),
         user_ids,
         network_policies: true,
-        default_access: crate::crd::AccessScope::Open,
+        default_access: crate::crd::AccessScope::Namespace,
     };
     let store = &cluster.spec.backup.as_ref().unwrap().to;
     job(JobBlueprint {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::{self as core, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
 use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET, VARIABLE};
@@ -43,6 +43,14 @@ pub fn keeps_old_singleton_template<'a>(
     let Some(set) = set else { return pods.any(|pod| is_old(Some(&pod.metadata), pod.spec.as_ref())) };
     set.spec.as_ref().is_some_and(|spec| is_old(spec.template.metadata.as_ref(), spec.template.spec.as_ref()))
         && set.annotations().get(PROGRAM_VERSION_ANNOTATION).is_none_or(|kept| *kept == singleton.version)
+}
+
+/// Whether this container's wrapper stores files.
+pub(crate) fn has_files(container: &core::Container) -> bool {
+    let command = container.command.as_deref().unwrap_or_default();
+    let mut flags = command.iter().take_while(|word| *word != "--");
+    command.first().is_some_and(|program| program == PROGRAM)
+        && flags.any(|flag| flag.starts_with("--files="))
 }
 
 /// Adds what a template of 0.3.0 lacks. `grace` is the user's grace period, in seconds.

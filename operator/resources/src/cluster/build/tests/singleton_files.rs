@@ -121,11 +121,11 @@ fn with_a_local_traffic_policy_the_programs_ports_are_direct_and_declared_once()
             {"name": "a", "port": 80, "targetPort": "http"},
             {"name": "b", "port": 8090},
             {"name": "undeclared", "port": 9000},
-            {"name": "etcd", "port": 2379},
+            {"name": "metrics", "port": 2381},
         ]);
     });
     let container = container(&spec);
-    assert_eq!(flags(&container), "--gate=23801:2379 --direct-port=8090 --direct-port=9000");
+    assert_eq!(flags(&container), "--gate=23801:2381 --direct-port=8090 --direct-port=9000");
     assert_eq!(targets(&spec, &container), [8090, 8090, 9000, 23801].map(Some));
     assert_eq!(
         container["ports"].as_array().unwrap().iter().filter(|it| it["containerPort"] == 8090).count(),
@@ -136,6 +136,19 @@ fn with_a_local_traffic_policy_the_programs_ports_are_direct_and_declared_once()
     let routed = routed_leader_service(&cluster.spec).unwrap();
     let service = leader_service(&validate(&cluster).unwrap(), &Default::default(), &routed).unwrap();
     assert_eq!(service.spec.unwrap().external_traffic_policy.as_deref(), Some("Local"));
+}
+
+#[test]
+fn no_gate_leads_to_the_client_port() {
+    let spec = with_files(|spec| {
+        spec["access"] = json!({"scope": "Namespace"});
+        spec["leaderService"] =
+            json!({"ports": [{"name": "a", "port": 8090}, {"name": "etcd", "port": 2379}]});
+    });
+    let container = container(&spec);
+    assert_eq!(flags(&container), "--gate=23801:8090");
+    assert!(!is_open(&spec, &container, "TCP", 2379));
+    assert_eq!(json!(routed_leader_service(&cluster(spec).spec).unwrap().ports[1].target_port), 2379);
 }
 
 /// During a rolling update, the Service and the policy are of one spec, and a pod is of another.

@@ -30,6 +30,15 @@ pub struct Route {
     pub gate: Option<u16>,
     /// Where the program listens.
     pub program: u16,
+    /// The name that the user's template gives that port.
+    pub program_name: Option<String>,
+}
+
+impl Route {
+    /// The sidecar's client port needs no route, and a gate would admit the clients that `spec.access` does not.
+    fn is_client_port(&self) -> bool {
+        (self.protocol, self.program) == ("TCP", CLIENT_PORT)
+    }
 }
 
 /// The distinct routes; none without `spec.singleton.files`.
@@ -39,7 +48,7 @@ pub struct Route {
 pub fn routes(spec: &RaftClusterSpec) -> Vec<Route> {
     let mut distinct = Vec::new();
     for route in resolve(spec).into_iter().flatten() {
-        if !distinct.contains(&route) {
+        if !route.is_client_port() && !distinct.contains(&route) {
             distinct.push(route);
         }
     }
@@ -51,8 +60,11 @@ pub fn routes(spec: &RaftClusterSpec) -> Vec<Route> {
 pub fn routed_leader_service(spec: &RaftClusterSpec) -> Option<LeaderServiceSpec> {
     let mut service = spec.effective_leader_service()?;
     for (port, route) in service.ports.iter_mut().zip(resolve(spec)) {
-        let name = route.map_or_else(|_| gate_port_name(port), |route| route.name);
-        port.target_port = Some(IntOrString::String(name));
+        port.target_port = Some(match route {
+            Ok(route) if route.is_client_port() => IntOrString::Int(CLIENT_PORT.into()),
+            Ok(route) => IntOrString::String(route.name),
+            Err(_) => IntOrString::String(gate_port_name(port)),
+        });
     }
     Some(service)
 }
@@ -60,7 +72,7 @@ pub fn routed_leader_service(spec: &RaftClusterSpec) -> Option<LeaderServiceSpec
 /// Returns what is wrong with the leader Service's ports, and the remedy. `container` is the singleton's.
 pub(super) fn check(spec: &RaftClusterSpec, files: &FilesSpec, container: &Value) -> Result<(), String> {
     for route in resolve(spec) {
-        let Route { name, protocol, gate, program } = route?;
+        let Route { name, protocol, gate, program, program_name: _ } = route?;
         let declared = declared(&spec.template);
         if declared.iter().any(|other| other.name.as_ref() == Some(&name)) {
             return Err(format!(
@@ -128,9 +140,9 @@ fn resolve(spec: &RaftClusterSpec) -> Vec<Result<Route, String>> {
     let taken = Vec::from_iter(declared.iter().map(|port| port.container_port).chain(targets));
     let mut free = (FIRST_GATE_PORT..u16::MAX).filter(|port| !taken.contains(&(*port).into()));
     let mut direct: Vec<Route> = Vec::new();
-    for route in routes.iter_mut().flatten() {
+    for route in routes.iter_mut().flatten().filter(|route| !route.is_client_port()) {
         // The sidecar's ports are not the program's, and a direct route would open them in the NetworkPolicy.
-        let is_sidecars = [CLIENT_PORT, PEER_PORT, HTTP_PORT].contains(&route.program);
+        let is_sidecars = [PEER_PORT, HTTP_PORT].contains(&route.program);
         if route.protocol == "TCP" && (is_sidecars || !service.is_local()) {
             route.gate = free.next();
             continue;
@@ -158,7 +170,11 @@ fn direct_route(port: &LeaderServicePort, declared: &[core::ContainerPort]) -> R
     let target = port.target_port.clone().unwrap_or(IntOrString::Int(port.port));
     let program = port_number(target, declared)
         .map_err(|problem| format!("for the leader Service's port {}, {problem}", port.port))?;
-    Ok(Route { name: gate_port_name(port), protocol, gate: None, program })
+    let is_target = |port: &&core::ContainerPort| {
+        port.container_port == i32::from(program) && protocol_of(port.protocol.as_deref()) == protocol
+    };
+    let program_name = declared.iter().filter(is_target).find_map(|port| port.name.clone());
+    Ok(Route { name: gate_port_name(port), protocol, gate: None, program, program_name })
 }
 
 fn protocol_of(field: Option<&str>) -> &str {

@@ -97,7 +97,7 @@ fn members(api: &FakeApi, states: [&str; 3]) {
 
 /// Three ready pods with serving members, and the objects that the operator creates for them.
 async fn healthy() -> FakeApi {
-    let api = api(&json!({"storage": {"size": "4Gi"}}));
+    let api = api(&json!({"access": {}, "storage": {"size": "4Gi"}}));
     api.create_on_apply();
     api.remove(SET);
     let pods = [0, 1, 2].map(|ordinal| {
