@@ -71,9 +71,6 @@ v3.[0-9].* | v3.1[0-5].*) die "Helm $helm_version is too old: install 3.16 or la
 esac
 architecture=$(kubectl get nodes --output 'jsonpath={.items[0].status.nodeInfo.architecture}')
 flags=(--kube-context "$context" --namespace outrigger-system --create-namespace --reset-then-reuse-values --wait --hide-notes)
-# An existing release keeps its own value.
-installed=$(helm list --kube-context "$context" --namespace outrigger-system --filter '^outrigger$' --short)
-[[ $installed == outrigger ]] || flags+=(--set defaultAccess=Namespace)
 if [[ ${BUILD:-1} != 0 ]]; then
   need docker
   docker buildx version >/dev/null 2>&1 || die "Docker has no buildx plugin: install it (the package docker-buildx-plugin or docker-buildx)"

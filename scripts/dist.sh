@@ -120,8 +120,8 @@ chart() {
   done
   {
     printf 'apiVersion: v1\nkind: Namespace\nmetadata:\n  name: outrigger-system\n'
-    bash tests/isolate.sh "$helm" template outrigger "$out/outrigger-$version.tgz" --namespace outrigger-system --kube-version 1.30.0 \
-      --set defaultAccess=Namespace | grep -vE '^ +(helm.sh/chart|app.kubernetes.io/managed-by): '
+    bash tests/isolate.sh "$helm" template outrigger "$out/outrigger-$version.tgz" --namespace outrigger-system --kube-version 1.30.0 |
+      grep -vE '^ +(helm.sh/chart|app.kubernetes.io/managed-by): '
   } >"$out/install.yaml"
 }
 

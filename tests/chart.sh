@@ -48,8 +48,10 @@ done
 
 # --- `helm upgrade --reuse-values` renders with a release's defaults, which lack every value that was added since
 cp -r "$chart" "$work/reused"
+# The changelog's step replaces the one default that is refused now.
+reuse() { sed 's/^defaultAccess: Open$/defaultAccess: Namespace/' "$1" >"$work/reused/values.yaml"; }
 for values in tests/releases/*/values.yaml; do
-  cp "$values" "$work/reused/values.yaml"
+  reuse "$values"
   diff -u <(helm template outrigger "$chart") <(helm template outrigger "$work/reused") >"$work/diff" ||
     fail "$values renders differently; give new values a default in the templates: $(head -n 20 "$work/diff")"
   monitored=(--set "metrics.podMonitor.enabled=true,metrics.prometheusRule.enabled=true,metrics.dashboard.enabled=true")
@@ -61,7 +63,7 @@ done
 pages=$(sed -n 's,^ *runbook: docs/,,p' "$chart/alerts.yaml")
 rules() { helm template outrigger "$work/reused" --show-only templates/metrics.yaml --set metrics.prometheusRule.enabled=true "$@"; }
 for values in "$chart/values.yaml" tests/releases/*/values.yaml; do
-  cp "$values" "$work/reused/values.yaml"
+  reuse "$values"
   rules >"$work/rules"
   [[ $(sed -n 's,^ *runbook: docs/,,p' "$work/rules") == "$pages" ]] || fail "$values: an alert names no runbook"
   if grep -m 3 -E 'runbook_url:|https?://' "$work/rules"; then fail "$values: an alert has a link, but runbookUrl is not set"; fi
@@ -85,7 +87,7 @@ fi
 
 # --- the notes name what was installed
 helm install outrigger "$chart" --dry-run=client --set 'watchNamespaces={shop}' >"$work/notes" 2>"$work/err" || fail "notes: $(cat "$work/err")"
-for said in "deployment/outrigger" "kubectl apply -n shop" "wait --for=condition=Ready raftcluster/orders" "docs/operations.md"; do
+for said in "deployment/outrigger" "kubectl apply -n shop" "wait --for=condition=Ready raftcluster/orders" "docs/operations.md" "a singleton loses its clients"; do
   grep -qF -- "$said" "$work/notes" || fail "the notes do not say '$said'"
 done
 

@@ -137,22 +137,13 @@ kubernetes() (
   chmod +x "$unpacked/bin/kubectl_complete-outrigger"
   [[ $(kubectl __complete outrigger quo) == quorum* ]] || fail "kubectl does not complete the plugin's commands"
 
+  is_closed_by_default outrigger-chart
+
   echo "--- install.yaml"
   helm uninstall outrigger -n outrigger-system --wait
   # The chart has left its CRDs.
-  grep -v -e --default-access= "$dist/install.yaml" | install_operator
-  create_without_access outrigger-open
-  before=$(exposure outrigger-open)
-  [[ $before == Open* ]] || fail "the cluster of an operator without --default-access is not open: $before"
-
-  echo "--- install.yaml closes new clusters only"
   install_operator <"$dist/install.yaml"
-  create_without_access outrigger-plain
-  [[ $(exposure outrigger-plain) == Namespace* ]] || fail "a new cluster is not closed: $(exposure outrigger-plain)"
-  # The status of this edit shows that the new operator has reconciled the existing cluster.
-  generation=$(kubectl patch -n outrigger-open raftcluster/orders --type merge -p '{"spec":{"repair":{"policy":"Manual"}}}' -o 'jsonpath={.metadata.generation}')
-  kubectl wait -n outrigger-open "--for=jsonpath={.status.observedGeneration}=$generation" raftcluster/orders --timeout=2m
-  [[ $(exposure outrigger-open) == "$before" ]] || fail "the existing cluster has changed from $before to $(exposure outrigger-open)"
+  is_closed_by_default outrigger-plain
 )
 
 # Applies the manifest on standard input, and waits until the previous operator's pods are gone.
@@ -164,18 +155,20 @@ install_operator() {
 
 no_operator_terminates() { [[ -z $(kubectl get -n outrigger-system pods -o 'jsonpath={.items[*].metadata.deletionTimestamp}') ]]; }
 
-# create_without_access NAMESPACE
-create_without_access() {
+# is_closed_by_default NAMESPACE: without spec.access, a cluster needs an application, and then listens on loopback only.
+is_closed_by_default() {
   kubectl create namespace "$1"
   sed '/^  access:/d' "$unpacked/examples/orders.yaml" | kubectl apply -n "$1" -f -
+  kubectl wait -n "$1" --for=condition=SpecInvalid raftcluster/orders --timeout=2m
+  local image address
+  image=$(kubectl get -n outrigger-demo pod/orders-0 -o 'jsonpath={.spec.containers[0].image}')
+  kubectl patch -n "$1" raftcluster/orders --type merge \
+    -p '{"spec":{"template":{"spec":{"containers":[{"name":"app","image":"'"$image"'","args":["watch","key"]}]}}}}'
   kubectl wait -n "$1" '--for=jsonpath={.status.phase}=Healthy' raftcluster/orders --timeout=5m
-}
-
-# exposure NAMESPACE: prints the cluster's default scope, its NetworkPolicy and the revision of its pod template.
-exposure() {
-  kubectl get -n "$1" pvc -o 'jsonpath={.items[0].metadata.labels.outrigger\.dev/default-access}'
-  kubectl get -n "$1" networkpolicy/orders-peers -o 'jsonpath={.spec}'
-  kubectl get -n "$1" statefulset/orders -o 'jsonpath={.status.updateRevision}'
+  address=$(kubectl get -n "$1" pod/orders-0 -o 'jsonpath={.status.podIP}')
+  kubectl exec -n "$1" orders-0 -c app -- /outrigger put key value
+  # No NetworkPolicy applies to a pod's connection to itself.
+  if kubectl exec -n "$1" orders-0 -c app -- /outrigger get key --endpoint "$address:2379"; then fail "$1/orders listens on $address"; fi
 }
 
 plugin_reports_healthy() { kubectl outrigger status orders -n "$1" | grep -x "RaftCluster $1/orders: Healthy"; }

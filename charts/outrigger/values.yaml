@@ -51,15 +51,16 @@ clusterDomain: cluster.local
 # A change restarts the members of all clusters, one at a time.
 openshift: auto
 
-# Who can connect to the client port of a new RaftCluster without spec.access. Open: everyone, unless your own NetworkPolicies restrict it.
-# Namespace: pods of its namespace. Pod: only containers of the members' pods. A change does not affect existing clusters.
-defaultAccess: Open
+# Who can connect to the client port of a RaftCluster that has spec.auth, and neither spec.access nor an application. Namespace: pods of
+# its namespace. Pod: only containers of the members' pods. Only a cluster's own spec.access can open it further.
+defaultAccess: Namespace
 
 # The NetworkPolicy of each RaftCluster. It restricts the peer port to the members, their Jobs and the operator, and the client port as
 # spec.access says.
 networkPolicy:
   # false: none is created. For a network plugin without port ranges (endPort), which would block your applications' ports. Members
-  # and the operator authenticate with certificates either way. The scopes Namespace and Peers of spec.access then have no effect.
+  # and the operator authenticate with certificates either way. The scopes Namespace and Peers of spec.access then have no effect,
+  # and the condition OpenAccess says so.
   enabled: true
 
 # The mutual TLS certificates of members and the operator, which issues and renews them. Durations in hours, minutes or seconds.

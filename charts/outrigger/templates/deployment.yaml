@@ -63,8 +63,10 @@ spec:
             {{- if not (dig "networkPolicy" "enabled" true .Values.AsMap) }}
             - --no-network-policies
             {{- end }}
-            {{- if ne (.Values.defaultAccess | default "Open") "Open" }}
-            - --default-access={{ .Values.defaultAccess }}
+            {{- if eq (toString .Values.defaultAccess) "Open" }}
+            {{- fail "defaultAccess=Open is refused: set spec.access on each RaftCluster that has clients in other pods (CHANGELOG.md, 0.5.0), and then pass --set defaultAccess=Namespace" }}
+            {{- else if eq (toString .Values.defaultAccess) "Pod" }}
+            - --default-access=Pod
             {{- end }}
             {{- range .Values.watchNamespaces }}
             - --namespace={{ . }}

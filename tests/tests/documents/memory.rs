@@ -40,7 +40,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         operator_namespace: "outrigger-system".to_owned(),
         user_ids: true,
         network_policies: true,
-        default_access: AccessScope::Open,
+        default_access: AccessScope::Namespace,
     };
     let objects = children(Blueprint {
         wanted: &read(&cluster).0,
@@ -55,6 +55,8 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
+        gate_rules: &[],
+        files_owner: "",
         server_ca: None,
         settings: &settings,
     });

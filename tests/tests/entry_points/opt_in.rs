@@ -124,7 +124,6 @@ fn deploy_names_its_context_and_passes_the_commit() -> Result<()> {
     ensure!(
         helm.line.contains("--kube-context kind-test ") && helm.variable("KUBECONFIG").ends_with(AMBIENT)
     );
-    ensure!(helm.line.contains("--set defaultAccess=Namespace"));
     assert_eq!(helm.variable("HELM_KUBEAPISERVER"), "");
     ensure!(run.calls_of("docker buildx build ")[0].line.contains("--build-arg OUTRIGGER_COMMIT=0123abcd "));
     Ok(())
