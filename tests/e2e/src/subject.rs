@@ -23,7 +23,7 @@ pub(crate) struct Subject {
     pub(crate) name: String,
 }
 
-/// A manifest with small volumes and a quick repair; `spec` is merged into it.
+/// A manifest with small volumes, a quick repair, and a client port that this program can reach; `spec` is merged into it.
 #[must_use]
 pub(crate) fn manifest(name: &str, spec: &Value) -> Value {
     let mut whole = json!({
@@ -32,6 +32,7 @@ pub(crate) fn manifest(name: &str, spec: &Value) -> Value {
         "metadata": {"name": name},
         "spec": {
             "replicas": 3,
+            "access": {"scope": "Open"},
             "consensus": {"quota": "64Mi"},
             "storage": {"size": "1Gi"},
             "repair": {"policy": "Automatic", "unhealthyAfter": "20s"},
@@ -56,6 +57,10 @@ pub(crate) fn manifest(name: &str, spec: &Value) -> Value {
         },
     });
     if let Some(into) = whole.get_mut("spec") {
+        // A scope and a list of clients depend on each other, so `access` is replaced as a whole.
+        if spec.get("access").is_some() {
+            merge(into, &json!({"access": null}));
+        }
         merge(into, spec);
     }
     whole

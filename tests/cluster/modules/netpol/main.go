@@ -12,6 +12,7 @@ import (
 	"github.com/cloudnativelabs/kube-router/v2/pkg/controllers/netpol"
 	"github.com/cloudnativelabs/kube-router/v2/pkg/healthcheck"
 	"github.com/cloudnativelabs/kube-router/v2/pkg/options"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
@@ -19,6 +20,9 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 )
+
+// A policy with this label is ignored, as all are by a network plugin without NetworkPolicies.
+const ignoredLabel = "test.outrigger.dev/ignored"
 
 func main() {
 	config := options.NewKubeRouterConfig()
@@ -47,9 +51,14 @@ func run(config *options.KubeRouterConfig) error {
 	shared := informers.NewSharedInformerFactory(client, 0)
 	pods := shared.Core().V1().Pods().Informer()
 	namespaces := shared.Core().V1().Namespaces().Informer()
-	policies := shared.Networking().V1().NetworkPolicies().Informer()
-	shared.Start(wait.NeverStop)
-	shared.WaitForCacheSync(wait.NeverStop)
+	enforced := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTweakListOptions(func(list *metav1.ListOptions) {
+		list.LabelSelector = "!" + ignoredLabel
+	}))
+	policies := enforced.Networking().V1().NetworkPolicies().Informer()
+	for _, factory := range []informers.SharedInformerFactory{shared, enforced} {
+		factory.Start(wait.NeverStop)
+		factory.WaitForCacheSync(wait.NeverStop)
+	}
 
 	iptables, ipsets, err := netpol.NewIPTablesHandlers(config)
 	if err != nil {

@@ -62,7 +62,7 @@ fn spec(version: &str) -> Value {
 }
 
 fn is_stopped(status: &RaftClusterStatus, outdated: i32) -> Result<()> {
-    let is_reported = status.conditions.iter().any(|found| found.reason == "RestartedNotReady");
+    let is_reported = status.conditions.iter().any(|found| found.reason == "RestartedStarting");
     let left = status.rollout.as_ref().map(|rollout| rollout.outdated_pods);
     ensure!(is_reported && left == Some(outdated) && status.phase == Some(Phase::Reconciling), "{status:?}");
     Ok(())

@@ -63,7 +63,7 @@ async fn bad_template(wide: &Subject) -> Result<()> {
     wait::until_ok("a stopped rolling update", CHANGE, async || {
         let status = wide.status().await?;
         let ready = status.conditions.iter().find(|found| found.type_ == "Ready").context("no Ready")?;
-        ensure!(ready.reason == "RestartedNotReady" && ready.message.contains(LEARNERS[1]), "{ready:?}");
+        ensure!(ready.reason == "RestartedStarting" && ready.message.contains(LEARNERS[1]), "{ready:?}");
         anyhow::Ok(())
     })
     .await?;

@@ -49,6 +49,7 @@ mod singleton_databases;
 mod singleton_files;
 mod singleton_programs;
 mod singleton_rollouts;
+mod singleton_status;
 mod singleton_upgrade;
 mod soak;
 mod stale_status;
@@ -219,6 +220,13 @@ pub(crate) const ALL: &[Scenario] = &[
         270,
         Alone("counts every failed request"),
         "a singleton's bad version is given up, and a slow start or stop gets its time"
+    ),
+    scenario!(
+        singleton_status,
+        "singleton-status",
+        270,
+        Alone("cuts a node off"),
+        "a singleton's status tells of a missing standby, a closed gate and the files of a deleted RaftCluster"
     ),
     scenario!(
         stale_status,

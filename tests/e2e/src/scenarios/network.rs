@@ -1,6 +1,6 @@
 //! Enforced NetworkPolicies: who reaches which port under each scope, and a cluster in a namespace that denies all other traffic.
 
-mod probe;
+pub(super) mod probe;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
@@ -58,7 +58,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         // With these the operator also needs the HTTP port and a watch on the peer port.
         "sidecar": {"gatesReadiness": false}, "leaderService": {"key": "primary"},
     });
-    let private = json!({"replicas": 1, "access": {"scope": "Pod"}, "template": template()});
+    let private = json!({"replicas": 1, "access": null, "template": template()});
     let (orders, ..) = tokio::try_join!(
         Subject::create(kubectl, "orders", &spec),
         Subject::create(kubectl, "private", &private),
@@ -68,6 +68,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     store::share(&other, kubectl).await?;
 
     scopes(&orders, clients).await?;
+    not_enforced(&orders, clients).await?;
     deny_ingress(&orders, clients).await?;
     deny_egress(&orders, clients).await?;
     back_up_and_recover(world, &orders, clients).await?;
@@ -127,7 +128,29 @@ async fn scopes(orders: &Subject, clients: Clients<'_>) -> Result<()> {
     let private = Servers::find(&orders.kubectl, &[neighbor.pod], ALL).await?;
     private.admit(&[(voter, REFUSED), (stranger, REFUSED)]).await?;
     etcdctl(&orders.kubectl, neighbor.pod, &["put", "key", "1"]).await?;
-    seen("Pod: only the pod's own application reaches the client port");
+    seen("without spec.access, only the pod's own application reaches the client port");
+    Ok(())
+}
+
+/// The test cluster's nodes ignore the policies that have this label.
+async fn not_enforced(orders: &Subject, clients: Clients<'_>) -> Result<()> {
+    let Clients { neighbor, stranger, .. } = clients;
+    let (kubectl, members) = (&orders.kubectl, members(orders).await?);
+    set_scope(orders, "Namespace", None).await?;
+    members.admit(&[(stranger, REFUSED)]).await?;
+    reports_open_access(orders, false).await?;
+    kubectl.run(&["label", "networkpolicies", "--all", "test.outrigger.dev/ignored=true"]).await?;
+    members.admit(&[(stranger, ALL)]).await?;
+    let message = orders.told("OpenAccess").await?;
+    ensure!(message.contains("does not enforce NetworkPolicies"), "{message}");
+    let private = Servers::find(kubectl, &[neighbor.pod], ALL).await?;
+    private.admit(&[(stranger, &[PEER_PORT, HTTP_PORT, DECLARED, UNDECLARED])]).await?;
+    reports_open_access(&Subject { kubectl: kubectl.clone(), name: "private".to_owned() }, false).await?;
+    kubectl.run(&["label", "networkpolicies", "--all", "test.outrigger.dev/ignored-"]).await?;
+    reports_open_access(orders, false).await?;
+    set_scope(orders, "Open", None).await?;
+    reports_open_access(orders, true).await?;
+    seen("where policies are not enforced, Namespace reports OpenAccess and Pod stays closed");
     Ok(())
 }
 

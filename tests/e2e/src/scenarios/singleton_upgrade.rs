@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use outrigger_tests::releases;
 use serde_json::json;
 
-use super::from_release::{TAG, install_release};
+use super::from_release::{TAG, TO_CURRENT, install_release};
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
@@ -27,7 +27,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     for release in released {
         install_release(release).await?;
         let singleton = SingletonCluster::start(release, kubectl.clone()).await?;
-        upgrade(world, &["--set=image.tag=", "--set=sidecar.image.tag="]).await?;
+        upgrade(world, &TO_CURRENT).await?;
         singleton.check().await?;
     }
     Ok(Outcome::default())

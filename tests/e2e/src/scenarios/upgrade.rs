@@ -25,7 +25,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     Containers::of(kubectl, "steady").await?.ensure_same_apps(&containers)?;
     seen("none of these upgrades restarted an application");
     let values = helm(&["get", "values", "outrigger", "-o", "json"]).await?;
-    helm(&["uninstall", "outrigger", "--wait", "--timeout=120s"]).await?;
+    let uninstall = ["--namespace=outrigger-system", "uninstall", "outrigger", "--wait", "--timeout=120s"];
+    let said = tell("helm", &uninstall, None).await?;
+    ensure!(said.ok && said.err.contains("each singleton loses its clients"), "helm uninstall: {}", said.err);
     kubectl.run(&["get", "raftcluster/steady"]).await?;
     let before = writer.acknowledged();
     orders.outrigger("steady-0", &["put", "alone", "yes"]).await?;

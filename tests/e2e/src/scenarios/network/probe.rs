@@ -16,14 +16,14 @@ const SCRIPT: &str = r#"for to; do /busybox nc -w 2 "${to%:*}" "${to#*:}" -e /bu
 
 /// A pod whose container `app` has BusyBox.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Client<'a> {
-    pub(super) kubectl: &'a Kubectl,
-    pub(super) pod: &'a str,
+pub(crate) struct Client<'a> {
+    pub(crate) kubectl: &'a Kubectl,
+    pub(crate) pod: &'a str,
 }
 
 impl Client<'_> {
     /// Starts the pod, with its name as the label `app`.
-    pub(super) async fn start(self) -> Result<()> {
+    pub(crate) async fn start(self) -> Result<()> {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.pod, "labels": {"app": self.pod}}, "spec": {
             "terminationGracePeriodSeconds": 0,
             "containers": [{
@@ -39,20 +39,20 @@ impl Client<'_> {
     }
 
     /// Runs a command of BusyBox.
-    pub(super) async fn busybox(self, command: &[&str]) -> Result<String> {
+    pub(crate) async fn busybox(self, command: &[&str]) -> Result<String> {
         self.kubectl.run(&[&["exec", self.pod, "-c", "app", "--", "/busybox"], command].concat()).await
     }
 }
 
 /// Pods, and the ports that they listen on.
 #[derive(Debug)]
-pub(super) struct Servers {
-    pub(super) ips: Vec<String>,
+pub(crate) struct Servers {
+    pub(crate) ips: Vec<String>,
     ports: &'static [u16],
 }
 
 impl Servers {
-    pub(super) async fn find(kubectl: &Kubectl, pods: &[&str], ports: &'static [u16]) -> Result<Self> {
+    pub(crate) async fn find(kubectl: &Kubectl, pods: &[&str], ports: &'static [u16]) -> Result<Self> {
         let ips = kubectl.run(&[&["get", "pods", "-o", "jsonpath={..status.podIP}"], pods].concat()).await?;
         let ips: Vec<String> = ips.split_whitespace().map(str::to_owned).collect();
         ensure!(ips.len() == pods.len(), "the pods {pods:?} have the addresses {ips:?}");
@@ -62,7 +62,7 @@ impl Servers {
     /// Waits until each client reaches exactly its ports on every server.
     ///
     /// All must hold in the same round, or a client could pass under the previous policy.
-    pub(super) async fn admit(&self, expected: &[(Client<'_>, &[u16])]) -> Result<()> {
+    pub(crate) async fn admit(&self, expected: &[(Client<'_>, &[u16])]) -> Result<()> {
         wait::until_ok("the expected open ports", ENFORCED_WITHIN, async || {
             try_join_all(expected.iter().map(|(client, ports)| self.check(*client, ports))).await.map(drop)
         })
