@@ -43,6 +43,17 @@ pub(super) enum Verb {
     /// Run a member until it is told to stop
     #[command(after_help = "Precedence: flags, then environment variables, then the file, then defaults.")]
     Run(RunArgs),
+    /// Create the peer port's certificates for a cluster without Kubernetes
+    ///
+    /// Writes the CA to DIR/ca, a directory for each member's --peer-tls-dir to DIR/NAME, and one for the --tls-dir of admin commands to DIR/admin.
+    /// All expire ten years after the CA was created. Existing directories are kept, so run it again to add a member.
+    Certs {
+        /// The directory; it is created if it is missing
+        dir: PathBuf,
+        /// The --name of each member
+        #[arg(value_name = "NAME", required = true)]
+        members: Vec<String>,
+    },
     /// Copy a running etcd into members with empty disks, and compare the two. Never writes to etcd
     ///
     /// Run it on the host of one member, as that member's user. --endpoints and the flags for TLS and authentication are etcd's.

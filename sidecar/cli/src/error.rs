@@ -60,6 +60,9 @@ pub(super) enum CliError {
         #[source]
         source: Box<TlsError>,
     },
+    /// A key or a certificate cannot be created.
+    #[error(transparent)]
+    Issue(#[from] outrigger_tls::IssueError),
     /// TLS to the client port cannot be set up, or fails; the text has the remedy.
     #[error("{0}")]
     ClientTls(String),

@@ -8,6 +8,7 @@ mod app;
 mod app_version;
 mod args;
 mod backup;
+mod certs;
 mod client_port;
 mod connect;
 mod elect;
@@ -54,6 +55,7 @@ pub fn main(cli: Cli) -> ExitCode {
     let Cli { mut endpoints, format, verb } = cli;
     let done = match verb {
         Verb::Run(args) => run::run(&args),
+        Verb::Certs { dir, members } => certs::create(&dir, &members, &mut Output::stdout(format)),
         Verb::Completion { shell } => completion(shell),
         Verb::Migrate(args) => block_on(migrate::migrate(endpoints, &args, Output::stdout(format))),
         Verb::Elect(args) => match block_on(elect::elect(endpoints, &args)) {
