@@ -61,10 +61,16 @@ fn check_owner(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
 /// Loads the peer port's certificates, if any are configured, and starts to watch their files.
 async fn peer_tls(config: &Config, metrics: &Arc<Metrics>) -> anyhow::Result<Option<Arc<PeerTls>>> {
     let Some(source) = config.peer_tls.clone() else {
-        tracing::warn!(
-            "peers and the admin service are plaintext: anyone who can reach {} can change the cluster; give certificates with --peer-tls-dir",
-            config.listen_peer
-        );
+        if config.unauthenticated.peers {
+            tracing::warn!(
+                "peers and the admin service are plaintext: anyone who can reach {} can change the cluster; give certificates with --peer-tls-dir",
+                config.listen_peer
+            );
+        } else {
+            tracing::info!(
+                "peers and the admin service are plaintext, so they serve only connections to a loopback address"
+            );
+        }
         return Ok(None);
     };
     let directory = source.directory.display().to_string();

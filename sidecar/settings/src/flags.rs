@@ -108,6 +108,9 @@ settings! {
          for changes every few seconds [default: no TLS on that port]";
     PEER_TLS_NAME: "peer-tls-name", "NAME", None, Operator,
         "With --peer-tls-dir: the base name of the files, when one directory serves several members [default: tls]";
+    ALLOW_UNAUTHENTICATED: "allow-unauthenticated", "LIST", None, Field("spec.access and spec.auth"),
+        "Whom to serve from other hosts without credentials, separated by commas: clients, who can then read and write every key while \
+         authentication is disabled, and peers, who can then join and receive every key unless --peer-tls-dir is set [default: none]";
     CERT_FILE: "cert-file", "FILE", None, Field("spec.tls"),
         "Server certificate of the client port, with its chain, in PEM; turns TLS on. Reloaded when it changes";
     KEY_FILE: "key-file", "FILE", None, Field("spec.tls"),

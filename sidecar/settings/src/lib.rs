@@ -6,6 +6,7 @@ pub mod job;
 pub mod memory;
 pub mod migrate;
 pub mod parse;
+pub mod pod;
 pub mod singleton;
 
 /// The default port for clients.

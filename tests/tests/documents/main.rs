@@ -2,6 +2,7 @@
 //!
 //! Pages are read at run time. `UPDATE=1 cargo test --workspace --test documents` rewrites their generated sections.
 
+mod access;
 mod chart;
 mod cli;
 mod client_code;

@@ -64,7 +64,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
 }
 
 /// The configuration of a sidecar that runs in a new cluster's pod template, with this limit on its cgroup.
-fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config> {
+pub(crate) fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config> {
     let template = pod_template(spec)?;
     let sidecar = template.pointer("/spec/containers/0").context("no sidecar")?;
     let list = |key: &str| sidecar.get(key).and_then(Value::as_array).into_iter().flatten();
@@ -75,7 +75,9 @@ fn sidecar_config(spec: Value, cgroup_limit_bytes: Option<u64>) -> Result<Config
     let environment = |name: &str| {
         let variable =
             list("env").find(|variable| variable.get("name").is_some_and(|found| found == name))?;
-        variable.get("value")?.as_str().map(expand)
+        let is_pod_name =
+            variable.pointer("/valueFrom/fieldRef/fieldPath").is_some_and(|path| path == "metadata.name");
+        if is_pod_name { Some(expand("$(POD_NAME)")) } else { variable.get("value")?.as_str().map(expand) }
     };
     let layers = Layers::read(&RunArgs { flags: flags.collect(), file: None }, environment)?;
     Ok(Config::from_layers(&layers.in_cgroup(cgroup_limit_bytes))?)

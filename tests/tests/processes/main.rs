@@ -44,6 +44,7 @@ mod lock;
 mod manual_replica;
 mod memory_budget;
 mod operator_users;
+mod other_hosts;
 mod range_stream;
 mod restore_options;
 mod scale;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use outrigger_settings::flags::{CONFIG_VARIABLE, SETTINGS, Setting};
+use outrigger_settings::pod;
 
 use super::run_args::{REPEAT_SEPARATOR, REPEATABLE, RunArgs};
 use super::{ConfigError, ConfigErrors};
@@ -36,6 +37,7 @@ impl std::fmt::Display for Source {
 pub struct Layers {
     values: BTreeMap<&'static str, (String, Source)>,
     cgroup_limit_bytes: Option<u64>,
+    is_in_operators_pod: bool,
 }
 
 impl Layers {
@@ -78,7 +80,11 @@ impl Layers {
                 values.insert(flag, found);
             }
         }
-        Ok(Self { values, cgroup_limit_bytes: None })
+        Ok(Self {
+            values,
+            cgroup_limit_bytes: None,
+            is_in_operators_pod: pod::is_built_by_operator(environment),
+        })
     }
 
     /// The same settings for a process whose cgroup has this memory limit, which is the default of `--memory-limit`.
@@ -89,6 +95,10 @@ impl Layers {
 
     pub(super) const fn cgroup_limit_bytes(&self) -> Option<u64> {
         self.cgroup_limit_bytes
+    }
+
+    pub(super) const fn is_in_operators_pod(&self) -> bool {
+        self.is_in_operators_pod
     }
 
     /// A setting's value and its source.

@@ -22,7 +22,7 @@ pub use run_args::RunArgs;
 
 use crate::api::auth::AuthSettings;
 use crate::api::etcd::{Capacity, GatewaySettings};
-use crate::api::{Changes, Identity};
+use crate::api::{HttpAccess, Identity};
 use crate::audit::AuditSettings;
 use crate::memory::{Budget, Cgroup};
 use crate::net::admin_socket;
@@ -61,6 +61,8 @@ pub struct Config {
     pub peer_tls: Option<outrigger_tls::Source>,
     /// TLS on the client port; `None` for plaintext.
     pub client_tls: Option<ClientTlsSettings>,
+    /// Who is served from other hosts without credentials.
+    pub unauthenticated: Unauthenticated,
     /// Tokens, password hashing and the local user.
     pub auth: AuthSettings,
     /// The audit log; `None` if it is off.
@@ -121,6 +123,15 @@ pub struct Config {
     pub exit_with_stdin: bool,
 }
 
+/// The ports that serve other hosts without credentials. Connections to a loopback address never need any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unauthenticated {
+    /// The client port while authentication is disabled, and reads under `/cluster` on the HTTP port.
+    pub clients: bool,
+    /// The peer port, if it has no certificates.
+    pub peers: bool,
+}
+
 /// The headless service's name and the port of its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeersDns {
@@ -146,10 +157,14 @@ impl Config {
         resolve::ticks(self.request_timeout, self.heartbeat_interval)
     }
 
-    /// What changes require on the HTTP port.
+    /// What requests under `/cluster` require on the HTTP port.
     #[must_use]
-    pub fn http_changes(&self) -> Changes {
-        Changes { token_file: self.http_token_file.clone(), socket: self.data_dir.join(admin_socket::NAME) }
+    pub fn http_access(&self) -> HttpAccess {
+        HttpAccess {
+            token_file: self.http_token_file.clone(),
+            socket: self.data_dir.join(admin_socket::NAME),
+            other_hosts_may_read: self.unauthenticated.clients,
+        }
     }
 
     /// The part of the configuration that the services show.

@@ -10,6 +10,7 @@ mod gateway;
 mod memory;
 mod retirement;
 mod seeds;
+mod unauthenticated;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -116,20 +117,18 @@ impl Config {
             path(text, "/var/lib/outrigger")
         });
         let ports = Ports::read(&mut reader);
-        let times = Times::read(&mut reader);
-        let sizes = Sizes::read(&mut reader);
+        let (times, sizes) = (Times::read(&mut reader), Sizes::read(&mut reader));
         let retention = retention(&mut reader);
-        let founding = Founding::read(&mut reader);
-        let retirement = retirement::read(&mut reader);
+        let (founding, retirement) = (Founding::read(&mut reader), retirement::read(&mut reader));
         let client_tls = client_tls::read(&mut reader);
         let own_name = name.as_deref().unwrap_or("unnamed");
         let addresses = Addresses::read(&mut reader, own_name, &ports, client_tls.as_ref());
         let seeds = seeds::read(&mut reader, ports.peer.port());
         let peer_tls = peer_tls(&mut reader);
-        let (auth, audit) = (auth::read(&mut reader), audit::read(&mut reader));
+        let unauthenticated = unauthenticated::read(&mut reader, ports.peer, &seeds);
+        let (auth, audit) = (auth::read(&mut reader, unauthenticated.clients), audit::read(&mut reader));
         let (memory, capacity) = memory::read(&mut reader, &sizes, ports.app.is_some());
-        let gateway = gateway::read(&mut reader);
-        let process = Process::read(&mut reader);
+        let (gateway, process) = (gateway::read(&mut reader), Process::read(&mut reader));
         let app_detect_divergence = reader.with("app-detect-divergence", true, parse::switch);
         let is_arbiter = reader.with("arbiter", false, parse::switch);
         let (Some(name), Some(data_dir), true) = (name, data_dir, reader.errors.is_empty()) else {
@@ -151,6 +150,7 @@ impl Config {
             dns_server: seeds.dns_server,
             peer_tls,
             client_tls,
+            unauthenticated,
             auth,
             audit,
             capacity,

@@ -6,6 +6,9 @@ use clap::{Args, Command, FromArgMatches};
 
 use super::*;
 
+/// Peers on other hosts need certificates.
+const TLS: &str = "--peer-tls-dir=/tls";
+
 fn parse(flags: &[&str]) -> RunArgs {
     let command = RunArgs::augment_args(Command::new("run"));
     let matches = command.try_get_matches_from(std::iter::once(&"run").chain(flags)).unwrap();
@@ -176,10 +179,11 @@ fn addresses_are_derived_from_each_other() {
     let config = load(&["--listen-peer", "127.0.1.1:7380", "--listen-client", "127.0.1.1:7379"]).unwrap();
     assert_eq!(config.advertise_peer, "127.0.1.1:7380");
     assert_eq!(config.advertise_client, "http://127.0.1.1:7379");
-    let config = load(&["--advertise-peer", "orders-0.peers:2380", "--peers-dns", "peers.local"]).unwrap();
+    let config =
+        load(&["--advertise-peer", "orders-0.peers:2380", "--peers-dns", "peers.local", TLS]).unwrap();
     assert_eq!(config.advertise_client, "http://orders-0.peers:2379");
     assert_eq!(config.peers_dns, Some(PeersDns { name: "peers.local".into(), port: 2380 }));
-    let config = load(&["--peers-dns", "peers.local:9", "--dns-server", "127.0.0.1:5353"]).unwrap();
+    let config = load(&["--peers-dns", "peers.local:9", "--dns-server", "127.0.0.1:5353", TLS]).unwrap();
     assert_eq!(config.peers_dns.unwrap().port, 9);
     assert_eq!(config.dns_server.unwrap().to_string(), "127.0.0.1:5353");
     assert_eq!(load(&["--dns-server", "10.0.0.10"]).unwrap().dns_server.unwrap().port(), 53);
@@ -373,7 +377,7 @@ fn lists_and_switches_may_be_written_as_for_etcd() {
 
 #[test]
 fn listed_peers_get_the_default_port_and_exclude_a_dns_name() {
-    let config = load(&["--peers", "b:9, 10.0.0.1,[fd00::5],10.0.0.1:2380"]).unwrap();
+    let config = load(&["--peers", "b:9, 10.0.0.1,[fd00::5],10.0.0.1:2380", TLS]).unwrap();
     assert_eq!(config.peers, ["10.0.0.1:2380", "[fd00::5]:2380", "b:9"]);
     let error = |flags: &[&str]| load(flags).unwrap_err().to_string();
     assert!(error(&["--peers", "a,b:0"]).contains("\"b:0\" is invalid"));

@@ -155,7 +155,7 @@ fn client_connections(files: usize) -> usize {
 pub fn grpc(listener: TcpListener, limits: Limits) -> impl Stream<Item = io::Result<Connection>> {
     futures::stream::unfold(Acceptor::new(listener, limits), |port| async move {
         let (socket, from) = port.accept().await;
-        let accepted = Accepted { info: socket.requests(), from };
+        let accepted = Accepted { info: socket.requests(), from, to_loopback: socket.is_to_loopback() };
         Some((Ok(Connection::new(socket, port.limits, accepted)), port))
     })
 }
@@ -250,6 +250,8 @@ pub struct Accepted<I> {
     pub info: I,
     /// The source address.
     pub from: SocketAddr,
+    /// Whether the destination is a loopback address, which only this host can connect to.
+    pub to_loopback: bool,
 }
 
 impl<I: Send + Sync + 'static> Accepted<I> {

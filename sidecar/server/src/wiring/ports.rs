@@ -135,7 +135,8 @@ impl Services {
             PeerServer::new(self.peers.clone()).max_decoding_message_size(FRAME_BYTES + MESSAGE_BYTES);
         let gate = match &self.tls {
             Some(tls) => GateLayer::guarded(tls.own().clone(), Arc::clone(&self.metrics)),
-            None => GateLayer::open(),
+            None if self.config.unauthenticated.peers => GateLayer::open(),
+            None => GateLayer::loopback(),
         };
         let window_bytes = u32::try_from(self.config.memory.peers.incoming_bytes).unwrap_or(u32::MAX);
         let peer_server = Server::builder()
@@ -194,7 +195,7 @@ impl Services {
             member: self.member.clone(),
             identity: Arc::clone(&identity),
             metrics: Arc::clone(&self.metrics),
-            changes: Arc::new(self.config.http_changes()),
+            access: Arc::new(self.config.http_access()),
             audit: self.audit.clone(),
         };
         let admin_door = AdminContext {

@@ -67,6 +67,8 @@ impl Members {
         let network = Network::build(size.into(), folder).await?;
         let mut cluster = Cluster::prepare_on(range(), program, folder, size).await?;
         cluster.extra_flags = FLAGS.map(str::to_owned).to_vec();
+        // The network is private. A variable, because a released binary rejects an unknown flag.
+        cluster.extra_environment.push(("OUTRIGGER_ALLOW_UNAUTHENTICATED".into(), "clients,peers".into()));
         let mut members = Self { cluster, network, damage: ValueDamage::new(journal) };
         for place in 0..size.into() {
             members.spawn(place)?;

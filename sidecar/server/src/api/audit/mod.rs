@@ -129,7 +129,7 @@ where
 }
 
 fn actor(via: Via, extensions: &Extensions) -> Actor {
-    if let Some(Accepted { info: Caller::Named(identity), from }) = extensions.get::<Accepted<Caller>>() {
+    if let Some(Accepted { info: Caller::Named(identity), from, .. }) = extensions.get::<Accepted<Caller>>() {
         return Actor { via, user: Some(Text::new(identity.to_string())), source: Some(*from) };
     }
     let source = extensions.get::<Accepted<Requests>>().map(|accepted| accepted.from);

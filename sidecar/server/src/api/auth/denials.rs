@@ -7,6 +7,7 @@ use std::time::Instant;
 use outrigger_core::auth::AuthRefusal;
 use outrigger_text::LogThrottle;
 
+use crate::api::OTHER_HOST;
 use crate::metrics::Metrics;
 
 const LINES_PER_INTERVAL: u32 = 10;
@@ -24,6 +25,8 @@ pub(crate) enum Denial {
     NoPasswordUser,
     /// `--require-auth` is set, and authentication is disabled.
     AuthRequired,
+    /// Authentication is disabled, and a caller on another host has no client certificate.
+    OtherHost,
     /// Too many passwords wait to be hashed.
     TooManyPasswords,
 }
@@ -49,6 +52,7 @@ impl Denial {
             Self::Rules(_) => "permission_denied",
             Self::InvalidToken => "invalid_token",
             Self::AuthRequired => "auth_not_enabled",
+            Self::OtherHost => "other_host",
             Self::TooManyPasswords => "too_many_passwords",
         }
     }
@@ -74,7 +78,8 @@ impl Denials {
         if let Some(suppressed) = admitted {
             let user: String = user.unwrap_or_default().chars().take(NAME_CHARS).collect();
             let from = from.map(tracing::field::display);
-            tracing::warn!(reason, ?user, from, suppressed, "denied a client request");
+            let remedy = (denial == Denial::OtherHost).then_some(OTHER_HOST);
+            tracing::warn!(reason, ?user, from, suppressed, remedy, "denied a client request");
         }
     }
 }

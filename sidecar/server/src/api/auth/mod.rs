@@ -36,6 +36,8 @@ pub struct AuthSettings {
     pub local_user: Option<String>,
     /// Whether clients are rejected while authentication is disabled.
     pub require_auth: bool,
+    /// Whether other hosts are served without a client certificate while authentication is disabled.
+    pub allow_unauthenticated: bool,
 }
 
 impl Default for AuthSettings {
@@ -48,6 +50,7 @@ impl Default for AuthSettings {
             client_cert_auth: false,
             local_user: None,
             require_auth: false,
+            allow_unauthenticated: false,
         }
     }
 }

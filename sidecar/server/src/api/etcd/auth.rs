@@ -90,7 +90,7 @@ impl pb::auth_server::Auth for AuthService {
         let header = self.change(self.take(request)?.1, AuthOp::SetEnabled(true)).await?;
         if self.context.identity.peer_scheme == "http" {
             tracing::warn!(
-                "authentication is enabled, but the peer port is plaintext: anyone who reaches it can act as a member; set --peer-tls-dir"
+                "authentication is enabled, but the peer port is plaintext: anyone whom it serves can act as a member; set --peer-tls-dir"
             );
         }
         Ok(Response::new(pb::AuthEnableResponse { header }))

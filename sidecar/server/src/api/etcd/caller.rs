@@ -10,7 +10,7 @@ use tonic::{Extensions, Request};
 use super::connection::{ConnectionInfo, Origin};
 use super::methods;
 use crate::api::audit::Draft;
-use crate::api::auth::{Authenticator, Denial};
+use crate::api::auth::{AuthSettings, Authenticator, Denial};
 use crate::audit::{Actor, Text, Via};
 
 static TOKEN: HeaderName = HeaderName::from_static("token");
@@ -149,7 +149,7 @@ impl Caller {
     /// authentication is disabled.
     ///
     /// # Errors
-    /// `InvalidToken`; `AuthRequired` while authentication is disabled under `--require-auth`.
+    /// `InvalidToken`; while authentication is disabled, the result of [`denial_without_auth`].
     pub(super) fn identify(
         &self,
         authenticator: &Authenticator,
@@ -160,8 +160,9 @@ impl Caller {
         match &self.proof {
             Proof::Operator => Ok(Some(Principal::internal())),
             Proof::Socket => Ok(auth.is_enabled().then(Principal::internal)),
-            _ if !auth.is_enabled() && authenticator.settings.require_auth => Err(Denial::AuthRequired),
-            _ if !auth.is_enabled() => Ok(None),
+            _ if !auth.is_enabled() => {
+                denial_without_auth(&authenticator.settings, self.origin.as_deref()).map_or(Ok(None), Err)
+            }
             Proof::Connection => Ok(self.connection_user(authenticator).map(user)),
             Proof::Identified(name) => Ok(Some(user(name))),
             Proof::Token(_) => of_token().map(Some).ok_or(Denial::InvalidToken),
@@ -176,6 +177,15 @@ impl Caller {
     }
 }
 
+/// Why a connection is not served while authentication is disabled, if it is not.
+pub(super) fn denial_without_auth(settings: &AuthSettings, origin: Option<&Origin>) -> Option<Denial> {
+    if settings.require_auth {
+        return Some(Denial::AuthRequired);
+    }
+    (!settings.allow_unauthenticated && origin.is_some_and(Origin::is_unverified))
+        .then_some(Denial::OtherHost)
+}
+
 #[cfg(test)]
 mod tests {
     use outrigger_core::auth::{AuthOp, Credentials, ROOT, UserRole};
@@ -183,7 +193,6 @@ mod tests {
     use outrigger_core::state_machine::StateMachine as _;
 
     use super::*;
-    use crate::api::auth::AuthSettings;
 
     #[test]
     fn a_token_comes_first_then_the_certificate_then_the_loopback_destination() {
@@ -217,6 +226,7 @@ mod tests {
                 from,
                 to_loopback,
                 is_tls: true,
+                has_certificate: common_name.is_some(),
                 common_name: common_name.map(str::to_owned),
             };
             let mut request = Request::new(());
@@ -233,7 +243,9 @@ mod tests {
                 found.map(|who| who.map(|who| who.name)),
                 expected.map(|name| name.map(str::to_owned))
             );
-            assert_eq!(caller.identify(&authenticator, &Auth::default()), Ok(None), "auth is disabled");
+            let expected =
+                if to_loopback || common_name.is_some() { Ok(None) } else { Err(Denial::OtherHost) };
+            assert_eq!(caller.identify(&authenticator, &Auth::default()), expected, "auth is disabled");
         }
     }
 }

@@ -32,8 +32,17 @@ pub(super) struct Origin {
     /// Whether the client connected to a loopback address, which only this pod or machine can do.
     pub(super) to_loopback: bool,
     pub(super) is_tls: bool,
+    /// Whether the client has presented a certificate, which the handshake has verified.
+    pub(super) has_certificate: bool,
     /// The common name of a verified client certificate.
     pub(super) common_name: Option<String>,
+}
+
+impl Origin {
+    /// Whether a client has connected from the network, and its connection proves nothing about it.
+    pub(super) const fn is_unverified(&self) -> bool {
+        self.from.is_some() && !self.to_loopback && !self.has_certificate
+    }
 }
 
 impl ConnectionInfo {

@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 
 use crate::api::auth::Denial;
 use crate::api::refusals::unreadable_code;
-use crate::api::{AUTH_REQUIRED, FAULTED};
+use crate::api::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 
 /// Why a client's call fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -195,6 +195,7 @@ fn denied(denial: Denial) -> Status {
             Status::unknown("auth: authentication failed, password was given for no password user")
         }
         Denial::AuthRequired => Status::unavailable(AUTH_REQUIRED),
+        Denial::OtherHost => Status::permission_denied(format!("etcdserver: {OTHER_HOST}")),
         Denial::TooManyPasswords => ClientError::Refused(Refusal::TooManyRequests).into(),
     }
 }

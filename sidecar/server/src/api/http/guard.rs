@@ -1,12 +1,14 @@
 //! Who may do what under `/cluster` on the HTTP port.
 //!
 //! The port does not authenticate callers, and an address proves nothing: a service mesh's proxy, `hostNetwork` and
-//! `kubectl port-forward` all connect from loopback. So changes need a token. Everybody may read, except a web page
-//! that reads through a visitor's browser by DNS rebinding: its requests have a foreign name in their `Host` header.
+//! `kubectl port-forward` all connect from loopback. So changes need a token. Reads need it only from other hosts, unless
+//! `--allow-unauthenticated` lists `clients`. A web page may not read through a visitor's browser by DNS rebinding: its requests
+//! have a foreign name in their `Host` header.
 
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -16,17 +18,27 @@ use subtle::ConstantTimeEq as _;
 
 use super::{Shared, failure};
 use crate::api::Identity;
+use crate::net::listener::{Accepted, Requests};
+use crate::net::tls::RefusalLog;
 
 /// The shortest token that is accepted; a shorter one could be guessed.
 const MIN_TOKEN_BYTES: usize = 16;
 
-/// What changes over HTTP need.
+const OTHER_HOST: &str = "other hosts may read /cluster only with the token of --http-token-file: connect to a loopback address, send \
+    the header `Authorization: Bearer TOKEN`, or start the member with --allow-unauthenticated=clients";
+
+static REFUSED_READS: LazyLock<RefusalLog> =
+    LazyLock::new(|| RefusalLog::new("a read on the HTTP port was refused"));
+
+/// What requests under `/cluster` need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
+pub struct HttpAccess {
     /// The file with the token that allows changes; without a file, no change is allowed.
     pub token_file: Option<PathBuf>,
     /// The admin socket, which needs no token: refusals refer to it.
     pub socket: PathBuf,
+    /// Whether other hosts may read without the token.
+    pub other_hosts_may_read: bool,
 }
 
 /// Lets a request through, or says what to do instead.
@@ -40,11 +52,19 @@ pub(super) async fn check(State(shared): State<Shared>, request: Request, next: 
         return failure(StatusCode::MISDIRECTED_REQUEST, &text);
     }
     if matches!(*request.method(), Method::GET | Method::HEAD) {
+        let connection = request.extensions().get::<Accepted<Requests>>();
+        if let Some(&Accepted { from, to_loopback: false, .. }) = connection
+            && !context.access.other_hosts_may_read
+            && context.access.allow(request.headers()).await.is_err()
+        {
+            REFUSED_READS.refused(from, &OTHER_HOST);
+            return failure(StatusCode::FORBIDDEN, OTHER_HOST);
+        }
         return next.run(request).await;
     }
-    match context.changes.allow(request.headers()).await {
+    match context.access.allow(request.headers()).await {
         Ok(()) => next.run(request).await,
-        Err(refused) => refused.into_response(request.method(), request.uri().path(), &context.changes),
+        Err(refused) => refused.into_response(request.method(), request.uri().path(), &context.access),
     }
 }
 
@@ -60,8 +80,8 @@ enum Refused {
 }
 
 impl Refused {
-    fn into_response(self, method: &Method, path: &str, changes: &Changes) -> Response {
-        let socket = changes.socket.display();
+    fn into_response(self, method: &Method, path: &str, access: &HttpAccess) -> Response {
+        let socket = access.socket.display();
         let instead = format!(
             "use the member's own commands in its container, as `kubectl exec POD -c outrigger-sidecar -- /outrigger member` \
              or `… metadata`, or `curl --unix-socket {socket} -X {method} http://localhost{path}`"
@@ -74,7 +94,7 @@ impl Refused {
                 failure(StatusCode::FORBIDDEN, &text)
             }
             Self::Unusable(problem) => {
-                let file = changes.token_file.as_deref().unwrap_or(&changes.socket).display();
+                let file = access.token_file.as_deref().unwrap_or(&access.socket).display();
                 tracing::warn!(%file, problem, "a change over HTTP was refused: the token cannot be used");
                 let text = format!("the member's --http-token-file cannot be used: {problem}; {instead}");
                 failure(StatusCode::FORBIDDEN, &text)
@@ -90,7 +110,7 @@ impl Refused {
     }
 }
 
-impl Changes {
+impl HttpAccess {
     /// Checks the request's token.
     ///
     /// The file is read for each request, because a mounted Secret may change while the member runs.

@@ -1,6 +1,6 @@
 //! The HTTP port: probes, metrics, and the cluster as JSON, for people and Kubernetes.
 //!
-//! Requests that change something need a token here (`guard`), but not on the admin socket.
+//! Requests that change something, and reads from other hosts, need a token here (`guard`), but not on the admin socket.
 
 mod cluster;
 mod guard;
@@ -34,7 +34,7 @@ use crate::handle::inbox::NodeHandle;
 use crate::handle::process_state::ProcessHandle;
 use crate::metrics::Metrics;
 use crate::net::listener::{Accepted, Acceptor, Limits};
-pub use guard::Changes;
+pub use guard::HttpAccess;
 use health::Readiness;
 
 /// The read buffer of one connection, which must hold a request's head; hyper's own limit is 400 KiB.
@@ -49,8 +49,8 @@ pub struct HttpContext {
     pub identity: Arc<Identity>,
     /// What `/metrics` shows.
     pub metrics: Arc<Metrics>,
-    /// What changes on this port require.
-    pub changes: Arc<Changes>,
+    /// What requests under `/cluster` require.
+    pub access: Arc<HttpAccess>,
     /// Records changes and denials.
     pub audit: AuditLog,
 }
@@ -91,11 +91,11 @@ async fn accept_all(
     server.http1().timer(TokioTimer::new()).header_read_timeout(limits.opening).max_buf_size(BUFFER_BYTES);
     loop {
         let (socket, peer) = context.accept().await;
-        let requests = socket.requests();
+        let (requests, to_loopback) = (socket.requests(), socket.is_to_loopback());
         // Called once a request's head is whole.
         let noted = app.clone().map_request(move |mut request: Request<_>| {
             requests.note();
-            request.extensions_mut().insert(Accepted { info: requests.clone(), from: peer });
+            request.extensions_mut().insert(Accepted { info: requests.clone(), from: peer, to_loopback });
             request
         });
         let served =

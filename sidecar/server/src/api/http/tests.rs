@@ -22,7 +22,7 @@ fn shared(member: ProcessHandle) -> Shared {
         member,
         identity: testing::identity(),
         metrics,
-        changes: Arc::default(),
+        access: Arc::default(),
         audit: <_>::default(),
     };
     Shared { context, readiness: Arc::default() }
@@ -180,7 +180,7 @@ async fn the_cluster_is_shown_with_every_members_lag_and_failures() {
             member,
             identity: testing::identity(),
             metrics,
-            changes: Arc::default(),
+            access: Arc::default(),
             audit: <_>::default(),
         },
         readiness: Arc::default(),
@@ -238,7 +238,11 @@ const CHANGES: [[&str; 3]; 3] = [
 async fn changes_on_the_port_are_refused_with_what_to_use_instead_and_looking_is_not() {
     let member = testing::scripted(testing::leader_status(), |input| panic!("not asked for: {input:?}"));
     let mut shared = shared(member);
-    shared.context.changes = Arc::new(Changes { token_file: None, socket: "/data/admin.sock".into() });
+    shared.context.access = Arc::new(HttpAccess {
+        token_file: None,
+        socket: "/data/admin.sock".into(),
+        other_hosts_may_read: false,
+    });
     let app = router(shared);
     for change in CHANGES {
         for headers in [&[][..], &[("host", "localhost")], &[("authorization", "Bearer 0123456789abcdef")]] {
@@ -255,7 +259,11 @@ async fn changes_on_the_port_are_taken_with_the_token_that_stands_in_its_file() 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("token");
     let mut shared = shared(answering(testing::leader_status(), Ok(AdminReply::Done)));
-    shared.context.changes = Arc::new(Changes { token_file: Some(file.clone()), socket: "/s".into() });
+    shared.context.access = Arc::new(HttpAccess {
+        token_file: Some(file.clone()),
+        socket: "/s".into(),
+        other_hosts_may_read: false,
+    });
     let app = router(shared);
     let change = CHANGES[1];
     let with = async |token: &str| call_with(&app, &[("authorization", token)], change).await.0;

@@ -12,7 +12,7 @@ use crate::config::parse::{self, Problem, problem};
 const JWT_TTL: Duration = Duration::from_secs(300);
 const TOKEN_FIX: &str = "write simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m";
 
-pub(super) fn read(reader: &mut Reader<'_>) -> AuthSettings {
+pub(super) fn read(reader: &mut Reader<'_>, allow_unauthenticated: bool) -> AuthSettings {
     let default = AuthSettings::default();
     // As in etcd, 0 is the default.
     let ttl_seconds = reader.optional("auth-token-ttl", parse::number).filter(|seconds| *seconds > 0);
@@ -24,6 +24,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> AuthSettings {
         client_cert_auth: reader.with("client-cert-auth", false, parse::switch),
         local_user: reader.optional("local-user", |name| Ok(name.to_owned())).filter(|name| !name.is_empty()),
         require_auth: reader.with("require-auth", false, parse::switch),
+        allow_unauthenticated,
     }
 }
 

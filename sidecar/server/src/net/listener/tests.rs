@@ -49,7 +49,7 @@ async fn http_port(limits: Limits) -> SocketAddr {
         member: testing::nodeless(ProcessState::default()),
         identity: testing::identity(),
         metrics: Arc::new(Metrics::new()),
-        changes: Arc::default(),
+        access: Arc::default(),
         audit: <_>::default(),
     };
     tokio::spawn(serve_http(listener, limits, context, std::future::pending()));

@@ -72,7 +72,7 @@ async fn shake_hands(
     (tls, told): (Arc<PeerTls>, Arc<RefusalLog>),
     limits: Limits,
 ) -> Option<Secured> {
-    let requests = socket.requests();
+    let (requests, to_loopback) = (socket.requests(), socket.is_to_loopback());
     // The newest certificates when the connection begins.
     let ends = tls.ends();
     let shaken = tokio::time::timeout(limits.opening, ends.accept(socket)).await;
@@ -80,7 +80,8 @@ async fn shake_hands(
         Ok(Ok((stream, seen))) => {
             // A verified certificate counts as a request: new connections cannot replace this one from now on.
             requests.note();
-            return Some(Connection::new(stream, limits, Accepted { info: Caller::Named(seen), from }));
+            let accepted = Accepted { info: Caller::Named(seen), from, to_loopback };
+            return Some(Connection::new(stream, limits, accepted));
         }
         Ok(Err(error)) => error,
         Err(_) => io::Error::new(io::ErrorKind::TimedOut, "the handshake timed out"),

@@ -1,6 +1,8 @@
 //! Who may call what on the peer port, decided before a request's body is read.
 //!
-//! Only members may call the `Peer` service, `ConfirmSkip` and `RememberedKeys`. Everybody of the cluster may read the status; members and the operator may ask to join or raise the application's version. A member's
+//! Without certificates, only connections to a loopback address are served, unless `--allow-unauthenticated` lists `peers`.
+//!
+//! With certificates, only members may call the `Peer` service, `ConfirmSkip` and `RememberedKeys`. Everybody of the cluster may read the status; members and the operator may ask to join or raise the application's version. A member's
 //! own certificate (used by a person in its pod, or by its `preStop` hook) may also drain or scrub that member, list and confirm its lost values, transfer its leadership and save a
 //! snapshot or its replica's state. A Job of a backup may save a snapshot, one of a restore may stage one. Whoever may save a snapshot may also read
 //! the application's commands and archive the log. Every other call is reserved for the operator.
@@ -17,8 +19,20 @@ use tonic::codegen::http::{Request, Response};
 use tower::Layer;
 
 use super::caller::Caller;
+use super::refusals::RefusalLog;
 use crate::metrics::Metrics;
 use crate::net::listener::{Accepted, Requests};
+
+const ONLY_LOOPBACK: &str = "this peer port has no certificates, so it serves only connections to a loopback address: start the \
+    member with --peer-tls-dir (see `outrigger certs`), or with --allow-unauthenticated=peers";
+
+/// Whom a port serves.
+#[derive(Clone, Debug)]
+enum Callers {
+    Anyone,
+    Loopback(Arc<RefusalLog>),
+    Certified(Guard),
+}
 
 /// Checks the callers' certificates, on a port that demands them.
 #[derive(Clone, Debug)]
@@ -30,20 +44,26 @@ struct Guard {
 /// Puts the gate before the services of a port.
 #[derive(Clone, Debug)]
 pub struct GateLayer {
-    guard: Option<Guard>,
+    callers: Callers,
 }
 
 impl GateLayer {
     /// Allows every call, on a plain port.
     #[must_use]
     pub fn open() -> Self {
-        Self { guard: None }
+        Self { callers: Callers::Anyone }
+    }
+
+    /// Allows every call on a connection to a loopback address, and no other.
+    #[must_use]
+    pub fn loopback() -> Self {
+        Self { callers: Callers::Loopback(Arc::new(RefusalLog::new("a call to the peer port was refused"))) }
     }
 
     /// Allows only the calls that the caller's certificate may make; `own` is this member.
     #[must_use]
     pub fn guarded(own: Identity, metrics: Arc<Metrics>) -> Self {
-        Self { guard: Some(Guard { own, metrics }) }
+        Self { callers: Callers::Certified(Guard { own, metrics }) }
     }
 }
 
@@ -51,14 +71,14 @@ impl<S> Layer<S> for GateLayer {
     type Service = Gate<S>;
 
     fn layer(&self, inner: S) -> Gate<S> {
-        Gate { guard: self.guard.clone(), inner }
+        Gate { callers: self.callers.clone(), inner }
     }
 }
 
 /// The gate before a service.
 #[derive(Clone, Debug)]
 pub struct Gate<S> {
-    guard: Option<Guard>,
+    callers: Callers,
     inner: S,
 }
 
@@ -161,14 +181,23 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let verdict = match &self.guard {
-            Some(guard) => guard.check(request.uri().path(), Accepted::info_in(request.extensions())),
-            None => {
+        let plaintext = request.extensions().get::<Accepted<Requests>>();
+        let verdict = match (&self.callers, plaintext) {
+            (Callers::Certified(guard), _) => {
+                guard.check(request.uri().path(), Accepted::info_in(request.extensions()))
+            }
+            (Callers::Anyone, _) | (Callers::Loopback(_), Some(Accepted { to_loopback: true, .. })) => {
                 // Without certificates every caller counts as a peer, so that no new connection replaces this one.
-                if let Some(requests) = Accepted::<Requests>::info_in(request.extensions()) {
-                    requests.note();
+                if let Some(accepted) = plaintext {
+                    accepted.info.note();
                 }
                 Ok(())
+            }
+            (Callers::Loopback(log), _) => {
+                if let Some(accepted) = plaintext {
+                    log.refused(accepted.from, &ONLY_LOOPBACK);
+                }
+                Err(Status::permission_denied(ONLY_LOOPBACK))
             }
         };
         match verdict {

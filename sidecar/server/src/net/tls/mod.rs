@@ -15,4 +15,5 @@ pub use client::{
 };
 pub use gate::GateLayer;
 pub use peer::{PeerTls, TlsError};
+pub(crate) use refusals::RefusalLog;
 pub use reload::LOOK_INTERVAL;

@@ -9,17 +9,17 @@ use outrigger_text::{LogThrottle, printable};
 
 /// The refusals of one kind.
 #[derive(Debug)]
-pub(super) struct RefusalLog {
+pub(crate) struct RefusalLog {
     message: &'static str,
     throttle: Mutex<LogThrottle>,
 }
 
 impl RefusalLog {
-    pub(super) fn new(message: &'static str) -> Self {
+    pub(crate) fn new(message: &'static str) -> Self {
         Self { message, throttle: Mutex::new(LogThrottle::new(1)) }
     }
 
-    pub(super) fn refused(&self, from: SocketAddr, error: &dyn Display) {
+    pub(crate) fn refused(&self, from: SocketAddr, error: &dyn Display) {
         let admitted = self.throttle.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now());
         if admitted.is_some() {
             let (error, seconds) = (printable(&error.to_string()), LogThrottle::INTERVAL.as_secs());

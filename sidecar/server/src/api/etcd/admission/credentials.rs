@@ -8,7 +8,8 @@ use tonic::codegen::http::Request;
 
 use crate::api::NO_STATE;
 use crate::api::etcd::access::{Allowed, newest};
-use crate::api::etcd::caller::Caller;
+use crate::api::etcd::caller::{Caller, denial_without_auth};
+use crate::api::etcd::connection::ConnectionInfo;
 use crate::api::etcd::context::ClientContext;
 use crate::api::etcd::errors::ClientError;
 use crate::api::etcd::methods::{Method, Requires, Service};
@@ -37,11 +38,13 @@ pub(super) fn admit(
         }
         return Err(context.serving().err().unwrap_or_else(|| ClientError::NotServing(NO_STATE.to_owned())));
     };
+    let origin = request.extensions().get::<ConnectionInfo>().map(|info| &*info.origin);
+    let needs_auth = denial_without_auth(&context.auth.settings, origin).is_some();
     let is_checked_here = match requires {
         Requires::Nothing => false,
         Requires::NoBadToken => auth.is_enabled(),
-        Requires::PerWatcher => !auth.is_enabled() && context.auth.settings.require_auth,
-        Requires::User | Requires::Root => auth.is_enabled() || context.auth.settings.require_auth,
+        Requires::PerWatcher => !auth.is_enabled() && needs_auth,
+        Requires::User | Requires::Root => auth.is_enabled() || needs_auth,
     };
     if !is_checked_here {
         return Ok(None);

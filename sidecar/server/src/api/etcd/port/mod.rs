@@ -174,6 +174,7 @@ impl Server {
             (origin.is_tls, stream) = detect::tls(stream).await.ok()?;
             if origin.is_tls {
                 let secured = tls.accept(stream, from).await?;
+                origin.has_certificate = secured.has_certificate;
                 (stream, origin.common_name) = (secured.stream, secured.common_name);
             } else if !tls.allows_plaintext(origin.to_loopback) {
                 tls.refuse_plaintext(stream, from).await;

@@ -28,6 +28,8 @@ const NICENESS: i32 = 5;
 pub struct Secured {
     /// The decrypted stream.
     pub stream: Box<dyn Io>,
+    /// Whether the client has presented a certificate, which is then verified.
+    pub has_certificate: bool,
     /// The common name of a verified client certificate.
     pub common_name: Option<String>,
 }
@@ -99,7 +101,8 @@ async fn handshake(config: Arc<ServerConfig>, stream: Box<dyn Io>) -> Result<Sec
     limited.left = None;
     let leaf = session.peer_certificates().and_then(<[_]>::first);
     let common_name = leaf.and_then(|leaf| Summary::of(leaf).ok()?.common_name);
-    Ok(Secured { stream: Box::new(stream), common_name })
+    let has_certificate = leaf.is_some();
+    Ok(Secured { stream: Box::new(stream), has_certificate, common_name })
 }
 
 /// A stream that stops reading after a number of bytes.
