@@ -8,7 +8,7 @@ use outrigger_backup::name::NameError;
 use outrigger_etcd_file::FileError;
 use outrigger_replicator::FilesError;
 use outrigger_restore::RestoreError;
-use outrigger_server::api::{AUTH_REQUIRED, FAULTED};
+use outrigger_server::api::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 use outrigger_server::config::ConfigErrors;
 use outrigger_server::net::tls::TlsError;
 use outrigger_shell::recovery::RecoveryError;
@@ -254,9 +254,9 @@ impl CliError {
         self.says(INVALID_TOKEN) || self.says(OLD_AUTH_REVISION) || self.says(NO_USER)
     }
 
-    /// Whether the member rejects the user, so that retrying does not help.
+    /// Whether the member rejects the user or its host, so that retrying does not help.
     pub(super) fn is_denied(&self) -> bool {
-        self.says(AUTH_FAILED) || self.says(PERMISSION_DENIED)
+        self.says(AUTH_FAILED) || self.says(PERMISSION_DENIED) || self.says(OTHER_HOST)
     }
 
     /// Whether the member did nothing because the caller has no user, or one without the permission.

@@ -31,7 +31,7 @@ pub const AUTH_REQUIRED: &str =
     "etcdserver: this member runs with --require-auth and serves no clients until authentication is enabled";
 
 /// The answer to a client on another host while nothing authenticates it.
-pub(crate) const OTHER_HOST: &str = "this member serves other hosts only with credentials: connect to a loopback address, enable \
+pub const OTHER_HOST: &str = "this member serves other hosts only with credentials: connect to a loopback address, enable \
     authentication, use client certificates (--trusted-ca-file), or start the member with --allow-unauthenticated=clients";
 
 /// The answer of a member that has just joined and has no keys yet.
