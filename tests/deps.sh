@@ -11,7 +11,7 @@ protoc=$(command -v protoc || echo /usr/bin/protoc)
 [ -e "${protoc%/*}/../include/google/protobuf/descriptor.proto" ] || missing+=(libprotobuf-dev)
 need cc build-essential
 need python3 python3
-if [ "${1:-}" = integration ]; then need age age; need strace strace; need curl curl; need openssl openssl; fi
+if [ "${1:-}" = integration ]; then need age age; need strace strace; need curl curl; need openssl openssl; need ip iproute2; need nsenter util-linux; fi
 if [ "${1:-}" = prometheus ]; then need prometheus prometheus; need promtool prometheus; fi
 if [ "${1:-}" = images ]; then need buildah buildah; fi
 if [ "${1:-}" = docker ]; then

@@ -6,11 +6,14 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
+use outrigger_proto::v1::ReportFailureRequest;
+use outrigger_proto::v1::report_failure_request::Operation;
 use outrigger_tests::client_pki::ClientPki;
 use outrigger_tests::cluster::STEP;
 use outrigger_tests::process::{Process, Spec};
 use outrigger_tests::turn::Turn;
 use outrigger_tests::{binaries, wait};
+use prost::Message as _;
 use tempfile::TempDir;
 
 const HOST: &str = "192.0.2.1";
@@ -220,4 +223,24 @@ async fn three_hosts_bootstrap_with_the_certificates_of_the_certs_command() -> R
     fs::create_dir(network.folder.path().join("backups"))?;
     let backup = "outrigger backup save --name shop/orders --folder backups --label nightly --work-dir .";
     network.run(&format!("{backup} --members {HOST}:2380 --tls-dir tls/admin")).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_http_port_shows_an_applications_error_only_on_loopback() -> Result<()> {
+    let network = Network::new().await?;
+    let _member = network.member(&format!("{CLIENT_REMEDY} --listen-app 127.0.0.1:2382")).await?;
+    let error = "invalid card 4111".to_owned();
+    let report =
+        ReportFailureRequest { operation: Operation::Apply.into(), number: 1, error }.encode_to_vec();
+    let frame = [&[0], u32::try_from(report.len())?.to_be_bytes().as_slice(), &report].concat();
+    fs::write(network.folder.path().join("report"), frame)?;
+    let grpc = "--http2-prior-knowledge --header content-type:application/grpc --data-binary @report --output response";
+    network.run(&curl(&format!("{grpc} http://127.0.0.1:2382/outrigger.v1.Consensus/ReportFailure"))).await?;
+    for path in ["cluster", "appz"] {
+        let get = |host: &str| format!("curl --silent --noproxy * http://{host}:2381/{path}");
+        let (own, other) = (network.run(&get("127.0.0.1")).await?, network.run(&get(HOST)).await?);
+        ensure!(own.contains("card 4111"), "{own}");
+        ensure!(!other.contains("card 4111") && other.contains("outrigger status"), "{other}");
+    }
+    Ok(())
 }

@@ -11,7 +11,7 @@ use outrigger_proto::status_json::{StatusJson, hex};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{HttpContext, Shared, failure};
+use super::{HttpContext, Shared, failure, redact};
 use crate::api::admin::status;
 use crate::api::alarms::{self, Alarm};
 use crate::api::audit::describe;
@@ -52,7 +52,7 @@ impl From<&Alarm> for AlarmJson {
     }
 }
 
-pub(super) async fn show(State(shared): State<Shared>) -> Json<Shown> {
+pub(super) async fn show(State(shared): State<Shared>, extensions: Extensions) -> Json<Shown> {
     let HttpContext { member, identity, metrics, .. } = &shared.context;
     let running = member.node();
     let alarms = match &running {
@@ -64,7 +64,10 @@ pub(super) async fn show(State(shared): State<Shared>) -> Json<Shown> {
     let pending =
         |status: &NodeStatus| Pending { proposals: status.pending_proposals, reads: status.pending_reads };
     Json(Shown {
-        status: StatusJson::from(&status::response(member, identity, metrics).await),
+        status: StatusJson::from(&redact::status(
+            status::response(member, identity, metrics).await,
+            &extensions,
+        )),
         cluster_size: identity.cluster_size,
         db_quota_bytes: identity.quota_bytes,
         quorum: node.map_or(0, NodeStatus::quorum),

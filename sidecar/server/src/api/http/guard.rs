@@ -6,12 +6,12 @@
 //! have a foreign name in their `Host` header.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use subtle::ConstantTimeEq as _;
@@ -52,8 +52,7 @@ pub(super) async fn check(State(shared): State<Shared>, request: Request, next: 
         return failure(StatusCode::MISDIRECTED_REQUEST, &text);
     }
     if matches!(*request.method(), Method::GET | Method::HEAD) {
-        let connection = request.extensions().get::<Accepted<Requests>>();
-        if let Some(&Accepted { from, to_loopback: false, .. }) = connection
+        if let Some(from) = other_host(request.extensions())
             && !context.access.other_hosts_may_read
             && context.access.allow(request.headers()).await.is_err()
         {
@@ -66,6 +65,14 @@ pub(super) async fn check(State(shared): State<Shared>, request: Request, next: 
         Ok(()) => next.run(request).await,
         Err(refused) => refused.into_response(request.method(), request.uri().path(), &context.access),
     }
+}
+
+/// The source of a request whose connection does not go to a loopback address. `None` on the admin socket.
+pub(super) fn other_host(request: &Extensions) -> Option<SocketAddr> {
+    request
+        .get::<Accepted<Requests>>()
+        .filter(|connection| !connection.to_loopback)
+        .map(|connection| connection.from)
 }
 
 /// Why a change is refused.

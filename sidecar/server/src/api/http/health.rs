@@ -9,14 +9,14 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{Extensions, StatusCode};
 use axum::response::{IntoResponse, Response};
 use outrigger_core::status::{NodeStatus, Stall};
 use outrigger_core::types::MemberId;
 use outrigger_proto::v1::application_status::State as Application;
 use tokio::time::MissedTickBehavior;
 
-use super::{HttpContext, Shared};
+use super::{HttpContext, Shared, redact};
 use crate::api::alarms;
 use crate::handle::process_state::Phase;
 
@@ -91,7 +91,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
 }
 
 /// For the application's own readiness probe: whether it has, but for a moment, every command.
-pub(super) async fn appz(State(shared): State<Shared>) -> Response {
+pub(super) async fn appz(State(shared): State<Shared>, extensions: Extensions) -> Response {
     let context = &shared.context;
     let why = match context.member.node() {
         None => format!("no node runs here: {}", context.member.standing().why_no_node()),
@@ -103,7 +103,7 @@ pub(super) async fn appz(State(shared): State<Shared>) -> Response {
             Some(status) if matches!(status.state(), Application::Live | Application::NotSaved) => {
                 return (StatusCode::OK, "live\n").into_response();
             }
-            Some(status) => status.message,
+            Some(status) => redact::application(status, &extensions).message,
         },
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("not live: {why}\n")).into_response()

@@ -6,6 +6,7 @@ mod cluster;
 mod guard;
 mod health;
 mod metadata;
+mod redact;
 
 use std::convert::Infallible;
 use std::future::Future;
