@@ -174,7 +174,7 @@ settings! {
     DNS_SERVER: "dns-server", "IP[:PORT]", None, User,
         "DNS server to query [default: the system's; default port: 53]";
     CLUSTER_SIZE: "cluster-size", "N", Some("1"), Field("spec.replicas and spec.bootstrap"),
-        "Number of pods expected at bootstrap, 1 to 99; shown in the status";
+        "Number of pods expected at bootstrap, 1 to 99; shown in the status. --found needs it if there are peers";
     FOUND: "found", "", None, Field("spec.replicas and spec.bootstrap"),
         "Bootstrap the cluster manually, once all peers report an empty disk and --initial-members are present; ignored if this disk \
          belongs to a cluster";

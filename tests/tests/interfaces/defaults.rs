@@ -61,6 +61,7 @@ fn a_member_uses_the_defaults_that_its_help_states() -> Result<()> {
         ("peers-dns", "orders-peers"),
         ("dns-server", "127.0.0.1"),
         ("found", "true"),
+        ("cluster-size", "1"),
     ];
     let config = |flag: &str, value: &str| {
         let mut args = RunArgs::default();

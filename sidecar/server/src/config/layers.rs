@@ -101,6 +101,10 @@ impl Layers {
         self.is_in_operators_pod
     }
 
+    pub(super) fn is_default(&self, flag: &str) -> bool {
+        matches!(self.get(flag), Some((_, Source::Default)))
+    }
+
     /// A setting's value and its source.
     #[must_use]
     pub fn get(&self, flag: &str) -> Option<(&str, &Source)> {

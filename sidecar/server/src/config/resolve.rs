@@ -119,11 +119,12 @@ impl Config {
         let ports = Ports::read(&mut reader);
         let (times, sizes) = (Times::read(&mut reader), Sizes::read(&mut reader));
         let retention = retention(&mut reader);
-        let (founding, retirement) = (Founding::read(&mut reader), retirement::read(&mut reader));
+        let seeds = seeds::read(&mut reader, ports.peer.port());
+        let founding = Founding::read(&mut reader, seeds.dns_name.is_some() || seeds.listed.len() > 1);
+        let retirement = retirement::read(&mut reader);
         let client_tls = client_tls::read(&mut reader);
         let own_name = name.as_deref().unwrap_or("unnamed");
         let addresses = Addresses::read(&mut reader, own_name, &ports, client_tls.as_ref());
-        let seeds = seeds::read(&mut reader, ports.peer.port());
         let peer_tls = peer_tls(&mut reader);
         let unauthenticated = unauthenticated::read(&mut reader, ports.peer, &seeds);
         let (auth, audit) = (auth::read(&mut reader, unauthenticated.clients), audit::read(&mut reader));
@@ -238,7 +239,7 @@ struct Founding {
 }
 
 impl Founding {
-    fn read(reader: &mut Reader<'_>) -> Self {
+    fn read(reader: &mut Reader<'_>, has_peers: bool) -> Self {
         const RANGE: &str = "1 to 99; clusters of 3 or 5 voters are usual";
         let members = |text: &str| within(parse::number(text)?, 1, 99, RANGE);
         let cluster_size = reader.with("cluster-size", 1, members);
@@ -247,6 +248,10 @@ impl Founding {
         if let (Some(_), false) = (initial, found) {
             let text = "it is given without --found, and only applies to a manual bootstrap";
             reader.wrong("initial-members", problem(text, "add --found, or leave it out"));
+        }
+        if found && initial.is_none() && has_peers && reader.layers.is_default("cluster-size") {
+            let text = "it is given with peers but without --cluster-size, so this member alone would store the data";
+            reader.wrong("found", problem(text, "add --cluster-size with the number of members"));
         }
         let from = reader.optional("restore-from", |text| path(text, "/backup/orders.db"));
         if from.is_some() && !found {

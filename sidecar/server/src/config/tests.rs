@@ -203,6 +203,17 @@ fn certificates_are_tls_crt_unless_another_name_is_given() {
 }
 
 #[test]
+fn a_bootstrap_with_peers_needs_the_clusters_size() {
+    for peers in ["--peers=a,b,c", "--peers-dns=orders"] {
+        let error = load(&["--found", peers, TLS]).unwrap_err().to_string();
+        assert!(error.contains("add --cluster-size"), "{error}");
+        assert_eq!(load(&["--found", peers, TLS, "--cluster-size=1"]).unwrap().found, Some(1));
+        assert_eq!(load(&["--found", peers, TLS, "--initial-members=3"]).unwrap().found, Some(3));
+    }
+    assert_eq!(load(&["--found", "--peers=a", TLS]).unwrap().found, Some(1));
+}
+
+#[test]
 fn founding_by_hand_waits_for_the_members_that_it_is_told() {
     assert_eq!(load(&["--found", "--initial-members", "3"]).unwrap().found, Some(3));
     assert_eq!(load(&["--found", "--cluster-size", "5"]).unwrap().found, Some(5));
