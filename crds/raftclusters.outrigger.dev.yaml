@@ -39,7 +39,7 @@ spec:
       name: Term
       priority: 1
       type: integer
-    - description: Members that may be lost before writes stop
+    - description: Members that may be lost before writes or the singleton stop
       jsonPath: .status.faultTolerance
       name: Fault-tolerance
       priority: 1
@@ -52,7 +52,6 @@ spec:
     - description: The pod that runs the program of spec.singleton
       jsonPath: .status.singleton.pod
       name: Singleton
-      priority: 1
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
@@ -66,7 +65,9 @@ spec:
             description: 'A replicated, quorum-backed sidecar cluster: its size, its pods and how it heals.'
             properties:
               access:
-                description: Who can connect to the client port. If absent, the default that the operator had when the cluster was created applies.
+                description: |-
+                  Who can connect to the client port. If absent, only the pod's own containers can. A cluster without containers in `template` must
+                  set this or `auth`, with which the scope defaults to Namespace.
                 nullable: true
                 properties:
                   from:
@@ -1510,7 +1511,7 @@ spec:
                         minLength: 1
                         type: string
                       waitForImport:
-                        description: While no files are stored, the program waits for `outrigger files import` instead of starting with none.
+                        description: While no files are stored, the program waits for `outrigger files import` instead of starting with none. It also waits if the stored files are those of a deleted RaftCluster, until they are replaced or `outrigger files accept` keeps them.
                         nullable: true
                         type: boolean
                     required:
@@ -1929,7 +1930,7 @@ spec:
             - fieldPath: .leaderService.ports
               message: 'spec.leaderService.ports must list your application''s ports: the default is the client port, which spec.access.scope Pod closes'
               reason: FieldValueRequired
-              rule: '!has(self.leaderService) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != ''Pod'''
+              rule: '!has(self.leaderService) || has(self.singleton) || (has(self.leaderService.ports) && self.leaderService.ports.size() > 0) || !has(self.access) || !has(self.access.scope) || self.access.scope != ''Pod'''
             - fieldPath: .leaderService
               message: 'with spec.singleton, the leader Service follows the pod that runs the program: remove key and election from spec.leaderService'
               reason: FieldValueInvalid
@@ -2158,7 +2159,9 @@ spec:
                 type: integer
               faultTolerance:
                 default: 0
-                description: How many voters may be lost before writes stop; those that are not in sync with the leader count as lost.
+                description: |-
+                  How many voters may be lost before writes stop; those that are not in sync with the leader count as lost.
+                  With a singleton, it is at most the number of standbys.
                 format: int32
                 type: integer
               featureLevel:
@@ -2763,6 +2766,10 @@ spec:
                     - count
                     - revision
                     type: object
+                  filesOwner:
+                    description: Marks the stored files as this RaftCluster's, so that `waitForImport` can tell them from those of an earlier one.
+                    nullable: true
+                    type: string
                   handovers:
                     description: The latest handovers of the last five minutes, without those of rolling updates.
                     items:
@@ -2787,6 +2794,11 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  standbys:
+                    description: The other pods that can take over. Without one, the program would not fail over.
+                    items:
+                      type: string
+                    type: array
                   startedAt:
                     description: When the operator first saw this run.
                     format: date-time
