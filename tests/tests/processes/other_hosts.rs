@@ -186,6 +186,7 @@ async fn the_flag_opens_only_the_port_that_it_names() -> Result<()> {
     let mut member = network.member(CLIENT_REMEDY).await?;
     network.run(&get).await?;
     network.run(&cluster).await?;
+    network.refused(&curl(&format!("http://{HOST}:2381/cluster/metadata/keys")), "not the metadata").await?;
     network.refused(&status, PEER_REMEDY).await?;
     member.kill()?;
 

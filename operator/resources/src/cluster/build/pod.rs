@@ -8,6 +8,7 @@ mod singleton;
 
 use outrigger_settings::files::OWNER_VARIABLE;
 use outrigger_settings::flags;
+use outrigger_settings::pod::{NAME_VARIABLE, PEER_TLS_PATH};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::singleton::has_files;
@@ -32,7 +33,6 @@ const NO_TOKEN: &str = "outrigger-no-token";
 /// The volume of the members' certificates.
 const PEER_TLS: &str = "outrigger-peer-tls";
 const NODE_LABEL: &str = "kubernetes.io/hostname";
-const PEER_TLS_PATH: &str = "/etc/outrigger/peer-tls";
 const DATA_PATH: &str = "/var/lib/outrigger";
 /// Not the volume's root, where file systems keep a `lost+found`.
 const DATA_DIR: &str = "/var/lib/outrigger/data";
@@ -191,7 +191,7 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
         // Variables, not flags: commands that are run in the container read them, too. They find the admin socket in the data directory;
         // without a socket they connect with the same certificate.
         "env": [
-            {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+            {"name": NAME_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
             {"name": flags::PEER_TLS_DIR.variable, "value": PEER_TLS_PATH},
             {"name": flags::PEER_TLS_NAME.variable, "value": "$(POD_NAME)"},
             {"name": flags::DATA_DIR.variable, "value": DATA_DIR},

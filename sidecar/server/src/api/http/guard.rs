@@ -1,8 +1,8 @@
 //! Who may do what under `/cluster` on the HTTP port.
 //!
 //! The port does not authenticate callers, and an address proves nothing: a service mesh's proxy, `hostNetwork` and
-//! `kubectl port-forward` all connect from loopback. So changes need a token. Reads need it only from other hosts, unless
-//! `--allow-unauthenticated` lists `clients`. A web page may not read through a visitor's browser by DNS rebinding: its requests
+//! `kubectl port-forward` all connect from loopback. So changes need a token. Reads need it only from other hosts, which may
+//! read the status if `--allow-unauthenticated` lists `clients`. A web page may not read through a visitor's browser by DNS rebinding: its requests
 //! have a foreign name in their `Host` header.
 
 use std::io;
@@ -24,8 +24,8 @@ use crate::net::tls::RefusalLog;
 /// The shortest token that is accepted; a shorter one could be guessed.
 const MIN_TOKEN_BYTES: usize = 16;
 
-const OTHER_HOST: &str = "other hosts may read /cluster only with the token of --http-token-file: connect to a loopback address, send \
-    the header `Authorization: Bearer TOKEN`, or start the member with --allow-unauthenticated=clients";
+const OTHER_HOST: &str = "other hosts may read /cluster only with the token of --http-token-file: connect to a loopback address, or send \
+    the header `Authorization: Bearer TOKEN`; --allow-unauthenticated=clients opens the status, but not the metadata";
 
 static REFUSED_READS: LazyLock<RefusalLog> =
     LazyLock::new(|| RefusalLog::new("a read on the HTTP port was refused"));
@@ -37,7 +37,7 @@ pub struct HttpAccess {
     pub token_file: Option<PathBuf>,
     /// The admin socket, which needs no token: refusals refer to it.
     pub socket: PathBuf,
-    /// Whether other hosts may read without the token.
+    /// Whether other hosts may read the status without the token.
     pub other_hosts_may_read: bool,
 }
 
@@ -52,8 +52,10 @@ pub(super) async fn check(State(shared): State<Shared>, request: Request, next: 
         return failure(StatusCode::MISDIRECTED_REQUEST, &text);
     }
     if matches!(*request.method(), Method::GET | Method::HEAD) {
+        // The metadata values are users' data, which no access scope and no authentication protects on this port.
+        let is_open = context.access.other_hosts_may_read && request.uri().path() == "/cluster";
         if let Some(from) = other_host(request.extensions())
-            && !context.access.other_hosts_may_read
+            && !is_open
             && context.access.allow(request.headers()).await.is_err()
         {
             REFUSED_READS.refused(from, &OTHER_HOST);
