@@ -286,3 +286,48 @@ spec:
             requests:
               cpu: 20m
               memory: 32Mi
+
+---
+# Source: outrigger/templates/uninstall-warning.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: outrigger.outrigger-system.outrigger
+  labels:
+    app.kubernetes.io/name: outrigger-operator
+    app.kubernetes.io/instance: outrigger
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: outrigger-0.5.0
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: "outrigger-system"
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [deployments]
+        resourceNames: ["outrigger"]
+  validations:
+    - expression: "false"
+      message: >-
+        without Outrigger's operator no leader Service follows a failover, so each singleton loses its clients at its next one, and
+        the status of the RaftClusters is no longer updated: install the operator again, or move those applications first
+---
+# Source: outrigger/templates/uninstall-warning.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: outrigger.outrigger-system.outrigger
+  labels:
+    app.kubernetes.io/name: outrigger-operator
+    app.kubernetes.io/instance: outrigger
+    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: outrigger-0.5.0
+spec:
+  policyName: outrigger.outrigger-system.outrigger
+  validationActions: [Warn]
