@@ -147,7 +147,7 @@ impl Directory {
     /// Brings the directory to a verified state. With `sets_aside`, it keeps the files that differ, and returns where if there are any.
     ///
     /// # Errors
-    /// If the disk fails, or another volume is mounted at a stored path.
+    /// If the disk fails, or another volume hides stored data.
     pub fn place(
         &self,
         mut staging: Staging,
@@ -176,7 +176,7 @@ impl Directory {
             let is_directory =
                 loaded.tree.entries().get(&file).is_some_and(|entry| entry.kind() == Kind::Directory);
             if ignored.last().is_none_or(|last| !path.starts_with(last))
-                && self.scope.excludes(&path, is_directory)
+                && self.scope.ignores(&path, is_directory)
             {
                 ignored.push(path);
             }

@@ -64,9 +64,11 @@ impl Scope {
 
     /// Whether a path in a stored directory is neither stored nor replaced.
     pub(crate) fn excludes(&self, path: &Path, is_directory: bool) -> bool {
-        if self.is_reserved(path) {
-            return true;
-        }
+        self.is_reserved(path) || self.ignores(path, is_directory)
+    }
+
+    /// Whether a pattern matches a path, given that none matches its directory.
+    pub(crate) fn ignores(&self, path: &Path, is_directory: bool) -> bool {
         if self.ignore.is_empty() {
             return false;
         }
@@ -85,6 +87,10 @@ impl Scope {
 
     pub(crate) fn has_reserved_below(&self, directory: &Path) -> bool {
         self.reserved.iter().any(|reserved| reserved.starts_with(directory))
+    }
+
+    pub(crate) fn is_mount_point(&self, path: &Path) -> bool {
+        self.reserved.iter().any(|reserved| path == reserved)
     }
 
     pub(crate) fn is_reserved(&self, path: &Path) -> bool {

@@ -33,6 +33,7 @@ impl Placement<'_> {
         let paths = self.loaded.names.walk(ROOT);
         let entries =
             paths.iter().filter_map(|(path, file)| Some((path, self.loaded.tree.entries().get(file)?)));
+        let entries = entries.filter(|(path, entry)| !self.is_replaced_by_volume(path, entry));
         let mut placed = HashMap::new();
         for (path, entry) in entries.clone() {
             let first = placed.get(&entry.file).copied();
@@ -49,10 +50,24 @@ impl Placement<'_> {
         Ok(())
     }
 
+    /// Whether another volume is mounted at this path or above it, and the entry can be dropped without a loss.
+    ///
+    /// A container runtime leaves an empty file or directory in a volume wherever it has mounted another one, and an import stores those.
+    fn is_replaced_by_volume(&self, relative: &Path, entry: &Entry) -> bool {
+        let is_ignored =
+            |path: &Path| !path.as_os_str().is_empty() && self.scope.ignores(path, path != relative);
+        self.scope.is_reserved(relative)
+            && (entry.kind() == Kind::Directory
+                || (entry.kind() == Kind::File && entry.size == 0 && self.scope.is_mount_point(relative))
+                || relative.ancestors().any(is_ignored))
+    }
+
     /// `first` is another name of the same file, which is in place.
     fn place(&self, relative: &Path, entry: &Entry, first: Option<&Path>) -> io::Result<()> {
         if self.scope.is_reserved(relative) {
-            return Err(io::Error::other("it is stored, but another volume is mounted there"));
+            return Err(io::Error::other(
+                "it is stored, but another volume is mounted there: mount that elsewhere, or drop the stored file with a pattern of ignore",
+            ));
         }
         let path = self.scope.root.join(relative);
         let existing = path.symlink_metadata().ok();
