@@ -88,6 +88,12 @@ pub(crate) struct ImportArgs {
     /// Leave out the paths that match this pattern of .gitignore. Repeatable
     #[arg(long, value_name = "PATTERN")]
     pub(crate) ignore: Vec<String>,
+    /// The program's directory within the source, or . for all of it. An archive of one folder needs this
+    #[arg(long, value_name = "PATH")]
+    pub(crate) root: Option<PathBuf>,
+    /// Import SQLite databases even if they are cut off or damaged, or have the WAL of another one
+    #[arg(long)]
+    pub(crate) allow_damaged: bool,
 }
 
 #[derive(Debug, Args)]

@@ -2,17 +2,19 @@
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, IsTerminal, Read};
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_files::{MAX_BYTES, MAX_COUNT};
-use outrigger_text::error_chain;
+use outrigger_files::{Entry, Loaded, ROOT};
 use tempfile::TempDir;
 
+use super::pax;
 use crate::error::CliError;
 
 const SCRATCH_PREFIX: &str = ".outrigger-files-";
+/// BusyBox cannot unpack a sparse file, so smaller holes are written as zeros.
+const MIN_HOLE_BYTES: u64 = 16 << 20;
 
 /// In the container of a sidecar or an archiver, only the volume is writable.
 pub(super) fn work_directory() -> Result<Scratch, CliError> {
@@ -66,79 +68,61 @@ pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &str) -> Result<
     }
 }
 
-/// Writes a directory's contents to standard output.
-pub(super) fn pack(directory: &Path) -> io::Result<()> {
+/// Writes the directory of an export to standard output. The owners are the stored ones, which only root could have given the files.
+pub(super) fn pack(directory: &Path, loaded: &Loaded) -> io::Result<()> {
     let mut archive = tar::Builder::new(io::BufWriter::new(io::stdout().lock()));
-    archive.follow_symlinks(false);
     archive.append_dir(".", directory)?;
-    let (mut first_names, mut unlisted) = (HashMap::new(), vec![PathBuf::new()]);
-    while let Some(parent) = unlisted.pop() {
-        for child in fs::read_dir(directory.join(&parent))? {
-            let child = child?;
-            let (name, metadata) = (parent.join(child.file_name()), child.metadata()?);
-            // The library would make a copy of each hard link.
-            if let Some(first) = first_names.get(&metadata.ino()) {
-                let mut header = tar::Header::new_gnu();
-                header.set_metadata(&metadata);
-                header.set_entry_type(tar::EntryType::Link);
-                header.set_size(0);
-                archive.append_link(&mut header, &name, first)?;
-                continue;
-            }
-            archive.append_path_with_name(child.path(), &name)?;
-            if metadata.is_dir() {
-                unlisted.push(name);
-            } else if metadata.nlink() > 1 {
-                first_names.insert(metadata.ino(), name);
+    let mut first_names = HashMap::new();
+    for (name, file) in loaded.names.walk(ROOT) {
+        let path = directory.join(&name);
+        let metadata = match path.symlink_metadata() {
+            // It was a database's journal.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            found => found?,
+        };
+        let Some(&Entry { user, group, .. }) = loaded.tree.entries().get(&file) else { continue };
+        let mut header = tar::Header::new_gnu();
+        header.set_metadata(&metadata);
+        header.set_uid(user.into());
+        header.set_gid(group.into());
+        // The library writes an earlier time in a way that GNU tar refuses.
+        header.set_mtime(metadata.mtime().max(0).cast_unsigned());
+        if let Some(first) = first_names.get(&file) {
+            header.set_entry_type(tar::EntryType::Link);
+            header.set_size(0);
+            archive.append_link(&mut header, &name, first)?;
+            continue;
+        }
+        if metadata.is_dir() {
+            archive.append_data(&mut header, &name, io::empty())?;
+        } else if metadata.is_symlink() {
+            append_symlink(&mut archive, header, &name, &path.read_link()?)?;
+        } else {
+            pax::append(&mut archive, &metadata, user, group)?;
+            if metadata.len().saturating_sub(metadata.blocks() * 512) < MIN_HOLE_BYTES {
+                archive.append_data(&mut header, &name, File::open(&path)?)?;
+            } else {
+                // The library writes its own header for a sparse file, whose owner the records replace.
+                archive.append_path_with_name(&path, &name)?;
             }
         }
+        if metadata.nlink() > 1 {
+            first_names.insert(file, name);
+        }
     }
-    io::Write::flush(&mut archive.into_inner()?)
+    archive.into_inner()?.flush()
 }
 
-/// Unpacks an archive, which may be compressed with gzip. It fails unless the whole archive has arrived.
-pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<()> {
-    let mut input = BufReader::new(input);
-    if input.fill_buf()?.starts_with(b"SQLite format 3\0") {
-        return Err(io::Error::other("it is a database: pass the directory that it is in"));
-    }
-    let is_gzip = input.fill_buf()?.starts_with(&[0x1f, 0x8b]);
-    let input: Box<dyn Read> =
-        if is_gzip { Box::new(flate2::bufread::MultiGzDecoder::new(input)) } else { Box::new(input) };
-    let mut archive = tar::Archive::new(input);
-    archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
-    let mut bytes = 0_u64;
-    // A directory's mode could forbid creating its files.
-    let mut directories = Vec::new();
-    for (count, entry) in (0..).zip(archive.entries()?) {
-        let entry = entry?;
-        bytes = bytes.saturating_add(entry.size());
-        // Ignored files do not count toward the real limits.
-        if bytes > 2 * MAX_BYTES || count > 4 * MAX_COUNT {
-            return Err(io::Error::other("it is far over the limit of 2 GiB and 100,000 files"));
-        }
-        let kind = entry.header().entry_type();
-        if kind.is_dir() {
-            directories.push(entry);
-        } else if !(kind.is_fifo() || kind.is_block_special() || kind.is_character_special()) {
-            unpack_entry(entry, directory)?;
-        }
-    }
-    directories.into_iter().rev().try_for_each(|entry| unpack_entry(entry, directory))?;
-    // An archive ends with two empty records, of which the first has been read. The rest has the checksum of gzip.
-    if io::copy(&mut archive.into_inner(), &mut io::sink())? < 512 {
-        return Err(io::Error::other("it is empty or cut off; with kubectl exec, pass -i"));
-    }
-    Ok(())
-}
-
-fn unpack_entry(mut entry: tar::Entry<'_, impl Read>, directory: &Path) -> io::Result<()> {
-    let cut_off = |error: io::Error| {
-        io::Error::other(format!("it is cut off, or cannot be unpacked: {}", error_chain(&error)))
-    };
-    if entry.unpack_in(directory).map_err(cut_off)? {
-        Ok(())
+/// The library would normalize a target that fits into the header.
+fn append_symlink(
+    archive: &mut tar::Builder<impl Write>,
+    mut header: tar::Header,
+    name: &Path,
+    target: &Path,
+) -> io::Result<()> {
+    if header.set_link_name_literal(target.as_os_str().as_encoded_bytes()).is_ok() {
+        archive.append_data(&mut header, name, io::empty())
     } else {
-        Err(io::Error::other(format!("{:?} leads out of the directory", entry.path()?)))
+        archive.append_link(&mut header, name, target)
     }
 }

@@ -56,7 +56,7 @@ impl<'a> Export<'a> {
         staging.export(draft.path(), &loaded).map_err(failed)?;
         let to = &args.destination;
         if to.as_os_str() == "-" {
-            archive::pack(draft.path())?;
+            archive::pack(draft.path(), &loaded)?;
         } else {
             // An empty directory keeps its mode. A new one is private, because the files may include keys.
             let mode = fs::metadata(to).map_or(Permissions::from_mode(0o700), |it| it.permissions());

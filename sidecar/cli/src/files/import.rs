@@ -3,19 +3,16 @@
 //! It holds a leased key meanwhile. Every transaction of the leader requires that key to be absent, so the leader's program is stopped
 //! and acknowledges nothing more, and no run starts before the import has ended.
 
-use std::fs::File;
-use std::path::Path;
 use std::time::Duration;
 
-use outrigger_capture::{Capture, CaptureError, sqlite};
+use outrigger_capture::Capture;
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
-use outrigger_settings::files::Ignore;
 use pb::lease_client::LeaseClient;
 
 use super::members::Members;
-use super::{archive, failed, ignore};
+use super::{archive, failed, ignore, source};
 use crate::args::files::ImportArgs;
 use crate::connect::Endpoints;
 use crate::error::CliError;
@@ -37,12 +34,8 @@ pub(super) async fn import(
     store.owner.clone_from(&args.of.files_owner);
     let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;
-    let unpacked = work.path().join("files");
-    if !args.source.is_dir() {
-        unpack(&args.source, &unpacked)?;
-    }
     // A mistake must not stop the running program, so the source is read first.
-    let mut capture = read(if args.source.is_dir() { &args.source } else { &unpacked }, ignore, work.path())?;
+    let mut capture = source::read(args, ignore, work.path())?;
     capture.tree.supersede(head);
     let (needed, quota) = (capture.tree.needed_bytes(), store.keyspace.quota().await.unwrap_or(u64::MAX));
     if needed > quota - quota / 10 {
@@ -81,9 +74,10 @@ async fn store_source(
     top.truncate(8);
     if let [only] = top.as_slice()
         && count > 1
+        && args.root.is_none()
     {
         note(&format!(
-            "warning: all files are in the subdirectory {only:?}; if the program expects its contents, import those with --replace"
+            "all files are in the subdirectory {only:?}, as in the source; to store its contents instead, pass --root {only:?} --replace"
         ));
     }
     let election = &args.of.election;
@@ -91,44 +85,6 @@ async fn store_source(
         "imported {count} entries, {bytes} bytes, for the election {election:?}, beginning with {top:?}{}",
         if has_replaced { &replaced } else { "" }
     ))
-}
-
-fn read(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
-    let in_use = |path: &Path| {
-        CliError::Incomplete(format!(
-            "{path:?} is in use, so later changes would be lost: stop its program first"
-        ))
-    };
-    let capture = match Capture::of_source(directory, ignore, scratch) {
-        Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
-        read => read.map_err(failed)?,
-    };
-    let mut paths = capture.paths();
-    paths.sort();
-    if paths.is_empty() {
-        return Err(CliError::Usage("the source has no files: check its path".to_owned()));
-    }
-    paths
-        .iter()
-        .find(|path| sqlite::is_locked(&directory.join(path)))
-        .map_or(Ok(capture), |path| Err(in_use(path)))
-}
-
-fn unpack(source: &Path, to: &Path) -> Result<(), CliError> {
-    let unpacked = if source.as_os_str() == "-" {
-        archive::refuse_terminal(
-            &std::io::stdin(),
-            "pipe the output of tar into it, and do not pass -t to kubectl exec",
-        )?;
-        std::fs::create_dir(to).and_then(|()| archive::unpack(std::io::stdin().lock(), to))
-    } else {
-        std::fs::create_dir(to).and_then(|()| archive::unpack(File::open(source)?, to))
-    };
-    unpacked.map_err(|error| CliError::File {
-        path: source.to_owned(),
-        done: "read as a directory or a tar archive",
-        source: error,
-    })
 }
 
 async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, CliError> {

@@ -4,6 +4,9 @@ mod archive;
 mod export;
 mod import;
 mod members;
+mod pax;
+mod source;
+mod unpack;
 
 use std::sync::Arc;
 

@@ -118,7 +118,13 @@ impl Capture {
     /// The paths of the latest entries. A directory precedes what it contains.
     #[must_use]
     pub fn paths(&self) -> Vec<PathBuf> {
-        self.namespace.names.walk(ROOT).into_iter().map(|(path, _)| path).collect()
+        self.files().into_iter().map(|(path, _)| path).collect()
+    }
+
+    /// The same paths, each with the number of its entry.
+    #[must_use]
+    pub fn files(&self) -> Vec<(PathBuf, u64)> {
+        self.namespace.names.walk(ROOT)
     }
 
     /// Stages all changes up to one moment. With `audits`, it also compares the next part of the files that the audit has left.

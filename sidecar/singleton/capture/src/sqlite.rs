@@ -1,5 +1,7 @@
 //! The little that must be known about SQLite. Storing a database needs none of it.
 
+mod check;
+
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,6 +12,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 
+pub use self::check::{Damage, check_all};
 use crate::error::DirectoryError;
 
 /// What SQLite appends to a database's name for its other files.

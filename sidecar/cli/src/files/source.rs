@@ -1,0 +1,125 @@
+//! Reads what is to be imported, and refuses it if the program would not find its data there. Nothing is stored before that.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use outrigger_capture::{Capture, CaptureError, sqlite};
+use outrigger_files::Entry;
+use outrigger_settings::files::Ignore;
+
+use super::unpack::{self, Access, Listing};
+use super::{archive, failed};
+use crate::args::files::ImportArgs;
+use crate::error::CliError;
+
+/// What macOS leaves beside a folder.
+const FINDER_NAMES: [&str; 2] = [".DS_Store", "__MACOSX"];
+
+/// `scratch` is a directory for temporary files, which must outlive the capture.
+pub(super) fn read(args: &ImportArgs, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
+    let (top, listing) = if args.source.is_dir() {
+        (args.source.clone(), Listing::new())
+    } else {
+        let unpacked = scratch.join("files");
+        let listing = unpack(&args.source, &unpacked)?;
+        (unpacked, listing)
+    };
+    let root = match (&args.root, leading_folder(&top, &listing)) {
+        (Some(root), _) => subdirectory(&top, root)?,
+        (None, None) => PathBuf::new(),
+        (None, Some(folder)) => {
+            return Err(CliError::Usage(format!(
+                "all of the archive is in the folder {folder:?}: pass --root {folder:?} if that is the program's directory, or --root . if \
+                 the program expects that folder within its directory"
+            )));
+        }
+    };
+    let mut capture = capture(&top.join(&root), ignore, scratch)?;
+    if !args.allow_damaged {
+        sqlite::check_all(&top.join(&root), &capture.paths()).map_err(|damage| {
+            CliError::Incomplete(format!(
+                "{damage}: stop the program, and copy its directory again. To import the files as they are, pass --allow-damaged"
+            ))
+        })?;
+    }
+    for (path, file) in capture.files() {
+        if let Some(&Access { user, group, mode, has_entry: _ }) = listing.get(&root.join(path))
+            && let Some(entry) = capture.tree.entries().get(&file).cloned()
+        {
+            capture.tree.set_entry(Entry { user, group, mode, ..entry });
+        }
+    }
+    Ok(capture)
+}
+
+/// The folder that has all the files. An archive with an entry `.` has none: it says itself which directory was archived.
+fn leading_folder(top: &Path, listing: &Listing) -> Option<PathBuf> {
+    if listing.contains_key(Path::new("")) {
+        return None;
+    }
+    let is_finders = |path: &Path| {
+        path.iter().any(|name| {
+            FINDER_NAMES.iter().any(|known| name == *known) || name.as_encoded_bytes().starts_with(b"._")
+        })
+    };
+    let paths = Vec::from_iter(listing.iter().filter(|(path, _)| !is_finders(path)));
+    // The paths are sorted, so a folder precedes its contents.
+    let has_all = |folder: &Path| {
+        top.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir())
+            && paths.last().is_some_and(|(last, _)| last.starts_with(folder))
+    };
+    let chain = paths.iter().take_while(|(folder, _)| has_all(folder));
+    // `tar c var/lib/app` has no entries for the parents, so the folder that was named is the first with one.
+    let named = chain.clone().find(|(_, access)| access.has_entry);
+    named.or(chain.last()).map(|(folder, _)| PathBuf::clone(folder))
+}
+
+/// Checks `--root`. A link in an archive could lead anywhere.
+fn subdirectory(top: &Path, root: &Path) -> Result<PathBuf, CliError> {
+    let is_directory = |path: &Path| {
+        path.as_os_str().is_empty() || top.join(path).symlink_metadata().is_ok_and(|found| found.is_dir())
+    };
+    unpack::relative(root).ok().filter(|root| root.ancestors().all(is_directory)).ok_or_else(|| {
+        CliError::Usage(format!(
+            "--root {root:?} is no directory in the source: `tar t` lists those of an archive"
+        ))
+    })
+}
+
+fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
+    let in_use = |path: &Path| {
+        CliError::Incomplete(format!(
+            "{path:?} is in use, so later changes would be lost: stop its program first"
+        ))
+    };
+    let capture = match Capture::of_source(directory, ignore, scratch) {
+        Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
+        read => read.map_err(failed)?,
+    };
+    let mut paths = capture.paths();
+    paths.sort();
+    if paths.is_empty() {
+        return Err(CliError::Usage("the source has no files: check its path".to_owned()));
+    }
+    paths
+        .iter()
+        .find(|path| sqlite::is_locked(&directory.join(path)))
+        .map_or(Ok(capture), |path| Err(in_use(path)))
+}
+
+fn unpack(source: &Path, to: &Path) -> Result<Listing, CliError> {
+    let unpacked = if source.as_os_str() == "-" {
+        archive::refuse_terminal(
+            &std::io::stdin(),
+            "pipe the output of tar into it, and do not pass -t to kubectl exec",
+        )?;
+        fs::create_dir(to).and_then(|()| unpack::unpack(std::io::stdin().lock(), to))
+    } else {
+        fs::create_dir(to).and_then(|()| unpack::unpack(File::open(source)?, to))
+    };
+    unpacked.map_err(|error| CliError::File {
+        path: source.to_owned(),
+        done: "read as a directory or a tar archive",
+        source: error,
+    })
+}

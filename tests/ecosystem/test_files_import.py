@@ -1,0 +1,244 @@
+"""What `outrigger files import` makes of the archives and databases that people bring."""
+
+import contextlib
+import gzip
+import io
+import lzma
+import os
+import random
+import shutil
+import sqlite3
+import subprocess
+import tarfile
+import zipfile
+
+import pytest
+from election import needs_root
+from processes import PATIENCE_SECONDS, run
+from puppets import Client, puppet
+from servers import OUTRIGGER
+from singleton_files import Hosts
+
+pytestmark = pytest.mark.gate
+APPLE_DOUBLE = b"\0\5\x16\7\0\2\0\0Mac OS X"
+
+
+@pytest.fixture(name="hosts")
+def hosts_fixture(site):
+    """One member, and no candidate."""
+    return Hosts(site, puppet, "--ttl=60", size=1)
+
+
+@pytest.fixture(name="source")
+def source_fixture(site):
+    (site.folder / "old").mkdir()
+    return site.folder / "old"
+
+
+def archive(entries, kind=tarfile.PAX_FORMAT, **fields):
+    """An entry without contents is a directory."""
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w", format=kind) as tar:
+        for name, contents in entries.items():
+            member = tarfile.TarInfo(name)
+            member.type, member.size = (tarfile.DIRTYPE, 0) if contents is None else (tarfile.REGTYPE, len(contents))
+            member.mode = 0o755
+            for field, value in fields.items():
+                setattr(member, field, value)
+            tar.addfile(member, io.BytesIO(contents or b""))
+    return data.getvalue()
+
+
+def store(hosts, data, *flags, **options):
+    return hosts.files("import", "-", "--replace", *flags, input=data, **options)
+
+
+def contents(directory):
+    return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("flags", ["--format=gnu", *(f"--format=pax --sparse-version={version}" for version in ("0.0", "0.1", "1.0"))])
+def test_sparse_files_keep_their_names_and_bytes(hosts, source, flags):
+    name = f"sub/{'long' * 30}"
+    (source / "sub").mkdir()
+    with open(source / name, "wb") as regions, open(source / "hole", "wb") as hole, open(source / "huge", "wb") as huge:
+        for number in range(1, 70):
+            regions.seek(number << 16)
+            regions.write(os.urandom(100))
+        hole.truncate(1 << 20)
+        huge.write(b"head")
+        huge.truncate(5 << 30)
+    os.link(source / name, source / "link")
+    data = subprocess.check_output(["tar", "c", "--sparse", *flags.split(), "-C", source, "."])
+    for _ in "from tar", "from an export":
+        store(hosts, data)
+        export, data = hosts.export(), hosts.files("export", "-").stdout
+        with open(export / "huge", "rb") as huge:
+            assert (huge.read(5), huge.seek(0, os.SEEK_END)) == (b"head\0", 5 << 30)
+        (export / "huge").unlink()
+        assert contents(export) == {path: (source / path).read_bytes() for path in (name, "link", "hole")}
+        assert (export / name).samefile(export / "link")
+
+
+@needs_root
+def test_owners_modes_and_times_pass_through_a_user_who_is_not_root(hosts, site):
+    work = site.folder / "work"
+    work.mkdir()
+    shutil.copy(OUTRIGGER, work)
+
+    def files(*words, data=None):
+        command = ["./outrigger", "files", *words, "--election=job", f"--endpoints={hosts.members[0].host}:2379"]
+        # That user may not enter the test's folder by its path.
+        user = {"user": 65532, "group": 65532, "extra_groups": [], "cwd": work, "env": {"TMPDIR": "/tmp"}}
+        return subprocess.check_output(command, input=data, timeout=PATIENCE_SECONDS, **user)
+
+    data = archive({"sub": None, "sub/a": b"a", "implied/b": b"b"}, uid=33, gid=3_000_000, mode=0o2550, pax_headers={"mtime": "1700000000.123456789"})
+    for _ in "from tar", "from an export":
+        files("import", "-", "--replace", data=data)
+        export, data = hosts.export(), files("export", "-")
+        found = {name: (export / name).stat() for name in ("sub", "sub/a", "implied")}
+        assert {(it.st_uid, it.st_gid) for it in found.values()} == {(33, 3_000_000)}
+        assert [it.st_mode & 0o7777 for it in found.values()] == [0o2550, 0o550, 0o755]
+        assert found["sub/a"].st_mtime_ns == 1700000000_123456789
+
+
+def test_a_leading_folder_is_refused_until_the_user_says_what_it_is(hosts):
+    finder = {"._data": APPLE_DOUBLE, "data": None, "data/a": b"a", ".DS_Store": b"", "__MACOSX/data/._a": APPLE_DOUBLE}
+    for entries, folder, expected in [
+        ({"data": None, "data/a": b"a"}, "data", {"a": b"a"}),
+        ({"./data/a": b"a"}, "data", {"a": b"a"}),
+        ({"/var/lib/app": None, "/var/lib/app/db": None, "/var/lib/app/db/a": b"a"}, "var/lib/app", {"db/a": b"a"}),
+        (finder, "data", {"a": b"a"}),
+    ]:
+        assert f'--root "{folder}"' in store(hosts, archive(entries), code=2).error
+        store(hosts, archive(entries), f"--root={folder}")
+        assert contents(hosts.export()) == expected
+    for entries, flags in ({"data/a": b"a"}, ["--root=."]), ({".": None, "./data/a": b"a"}, []):
+        store(hosts, archive(entries), *flags)
+        assert contents(hosts.export()) == {"data/a": b"a"}
+    for root in "typo", "..", "data/a":
+        assert "is no directory in the source" in store(hosts, archive({"data/a": b"a"}), f"--root={root}", code=2).error
+
+
+def test_only_the_entries_that_the_tar_of_macos_has_added_are_left_out(hosts):
+    kept = {"a": b"a", "._alone": APPLE_DOUBLE, "._b": b"the program's", "b": b"b"}
+    entries = {"./._.": APPLE_DOUBLE, ".": None, "._a": APPLE_DOUBLE} | kept
+    store(hosts, archive(entries, pax_headers={"LIBARCHIVE.xattr.com.apple.x": "AQoC", "SCHILY.xattr.com.apple.x": "\1\n\2"}))
+    assert contents(hosts.export()) == kept
+    store(hosts, archive({"._a": APPLE_DOUBLE, "a": b"a"}, tarfile.GNU_FORMAT))
+    assert contents(hosts.export()) == {"._a": APPLE_DOUBLE, "a": b"a"}
+
+
+def test_an_archive_that_cannot_be_read_exactly_is_refused_by_name(hosts):
+    files = {"BZh": b"a" * 700, "b": b"line\n"}
+    good, zipped = archive(files), io.BytesIO()
+    with zipfile.ZipFile(zipped, "w") as it:
+        it.writestr("a", "a")
+    store(hosts, good)
+    for data, problem in [
+        (lzma.compress(good), "xz -dc"),
+        (b"\x28\xb5\x2f\xfd" + bytes(20), "zstd -dc"),
+        (zipped.getvalue(), "a zip archive"),
+        (gzip.compress(b"SQLite format 3\0" + bytes(5000)), "pass the directory"),
+        (good + archive({"c": b"c"}), "goes on after its end"),
+        (good.replace(b"\n", b"\r\n"), "do not pass -t"),
+        (archive({"a": b""}, type=b"M"), "type 'M'"),
+        (archive({"long" * 30 + "\n": b""}), "newline"),
+        (gzip.compress(good)[:-4], "cut off"),
+        *((good[:length], "cut off") for length in (300, 512, 1000, 1536, 2048, 2560, 3072)),
+    ]:
+        assert problem in store(hosts, data, code=1).error
+    assert contents(hosts.export()) == files
+
+
+@needs_root
+def test_a_former_mount_point_gives_way_to_the_mount_but_data_does_not(hosts, site):
+    (host,) = hosts.all
+    (site.folder / "map").write_text("mounted")
+    script = 'mkdir -p "$0/certs" && touch "$0/config" && mount --bind "$0/../map" "$0/config" && mount -t tmpfs -o ro none "$0/certs" && exec "$@"'
+    prefix = ["unshare", "--mount", "sh", "-c", script, host.directory]
+    for config, flags in (b"", []), (b"data", ["--ignore=config"]):
+        store(hosts, archive({"a": b"a", "config": config, "certs": None}, uid=33))
+        if config:
+            host.start(prefix)
+            assert host.wrapper.child.wait(PATIENCE_SECONDS) and "a pattern of ignore" in host.wrapper.log()
+        host.flags += flags
+        host.start(prefix)
+        Client(hosts.leader()).do("assert open('config').read() + open('a').read() == 'mounteda'")
+        assert ("drops" in host.wrapper.log()) == bool(config) and (site.folder / "map").stat().st_uid == 0
+        host.wrapper.child.terminate()
+        host.wrapper.child.wait()
+
+
+def connect(path, *statements):
+    db = sqlite3.connect(path, isolation_level=None)
+    for statement in statements:
+        db.execute(statement).fetchall()
+    return db
+
+
+def rows(table, count):
+    return f"INSERT INTO {table} WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count}) SELECT randomblob(3000) FROM n"
+
+
+def test_a_damaged_database_or_a_foreign_wal_is_refused(hosts, source):
+    def files_of(*statements):
+        """The database and its WAL, as a crash would leave them."""
+        with contextlib.closing(connect(source / "a.db", *statements)):
+            found = contents(source)
+        (source / "a.db").unlink()
+        return found["a.db"], found.get("a.db-wal")
+
+    in_wal, table, checkpoint = "PRAGMA journal_mode=WAL", "CREATE TABLE t(v)", "PRAGMA wal_checkpoint(TRUNCATE)"
+    plain, _ = files_of(table, rows("t", 20))
+    own, wal = files_of(in_wal, table, rows("t", 20), checkpoint, rows("t", 1))
+    later, _ = files_of(in_wal, table, rows("t", 20), checkpoint, rows("t", 1), "CREATE TABLE u(v)", checkpoint)
+    for database, journal, problem in [
+        (plain[:50], None, "cut off"),
+        (plain[:-1], None, "cut off"),
+        (plain[:-4096], None, "cut off"),
+        (own[:-4096], wal, "cut off"),
+        (plain[:8192].ljust(len(plain), b"\0"), None, "is damaged"),
+        (b"", wal, "missing or empty"),
+        (None, wal, "missing or empty"),
+        (plain, wal, "another database"),
+        (later, wal, "another time"),
+        (own, files_of(in_wal, table, rows("t", 30))[1], "another database"),
+        (own, files_of("PRAGMA page_size=1024", in_wal, table)[1], "another database"),
+        (own, files_of(in_wal, "CREATE TABLE u(v)", rows("u", 20), checkpoint, rows("u", 1))[1], "another database"),
+        (own, files_of(in_wal, table, rows("t", 40), checkpoint, "UPDATE t SET v = 1 WHERE rowid = 2")[1], "another database"),
+    ]:
+        files = {name: data for name, data in {"a.db": database, "a.db-wal": journal}.items() if data is not None}
+        error = store(hosts, archive(files), code=1).error
+        assert problem in error and "--allow-damaged" in error
+    store(hosts, archive({"a.db": plain[:-1]}), "--allow-damaged")
+    assert contents(hosts.export()) == {"a.db": plain[:-1]}
+
+
+@pytest.mark.parametrize("journal", ["WAL", "DELETE", "PERSIST"])
+def test_every_state_of_a_running_database_is_accepted_and_left_as_it_is(hosts, site, source, journal):
+    draw, live = random.Random(1), site.folder / "live"
+    live.mkdir()
+    for number in range(9):
+        setup = [f"PRAGMA page_size={draw.choice([512, 4096, 65536])}", f"PRAGMA auto_vacuum={number % 3}", f"PRAGMA journal_mode={journal}"]
+        pair = [connect(live / f"{number}.db", *setup, "PRAGMA cache_size=2", "PRAGMA synchronous=OFF", "PRAGMA busy_timeout=0") for _ in range(2)]
+        pair[0].create_collation("own", lambda one, other: 0)
+        pair[0].executescript("CREATE TABLE t(v);" + "CREATE TABLE c(v COLLATE own UNIQUE);" * (number == 0))
+        for step in range(40):
+            statement = draw.choice(
+                [
+                    *[rows("t", draw.choice([1, 20]))] * 4,
+                    *["DELETE FROM t WHERE rowid % 2", "UPDATE t SET v = 1", f"CREATE TABLE t{step}(v)", f"PRAGMA user_version={step}"],
+                    *["PRAGMA wal_checkpoint"] * 2,
+                    *["VACUUM", "PRAGMA incremental_vacuum", "BEGIN", "SELECT count(*) FROM t", "COMMIT", "ROLLBACK"],
+                ]
+            )
+            with contextlib.suppress(sqlite3.OperationalError):
+                draw.choice(pair).execute(statement).fetchall()
+            # Closing a file in this process would release SQLite's locks.
+            run(["sh", "-c", f'mkdir "$0" && cp "$1"/{number}.db* "$0"', source / f"{number} ?#%{step}", live])
+        for db in pair:
+            db.close()
+    before = contents(source)
+    hosts.files("import", source)
+    assert contents(source) == before
