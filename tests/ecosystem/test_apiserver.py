@@ -63,7 +63,7 @@ def test_kube_apiserver_has_every_object(site, flags):
     site.migrate(etcd, members, "--dry-run", *flags)
     before = api.objects()
     api.process.kill()
-    site.migrate(etcd, members, "--yes", *flags)
+    site.migrate(etcd, members, "--yes", "--unheld-prefix=/registry/", *flags)
     etcd.process.kill()
     api.start(members)
     assert api.objects() == before

@@ -9,7 +9,7 @@ import subprocess
 import time
 
 import pytest
-from processes import until
+from processes import PATIENCE_SECONDS, run, until
 from servers import ETCD, ETCDCTL, b64, debian_etcd, go
 
 VERSIONS = {
@@ -18,10 +18,12 @@ VERSIONS = {
     "3.6": lambda: go("etcd36", "build"),
     "3.7": lambda: ETCD,
 }
+# For tests whose long leases have no holder.
+UNHELD = "--unheld-prefix="
 
 
-def write_randomly(servers, draw, leases, steps):
-    """Sends the same requests to each server."""
+def write_randomly(servers, draw, leases, steps, leased=b""):
+    """Sends the same requests to each server. Only keys with the prefix `leased` get leases."""
     keys = [b"\0", b"\xff\xff", "é\n".encode(), *(b"k/%d" % number for number in range(30))]
     for _ in range(steps):
         kind, chosen = draw.randrange(10), draw.sample(keys, 3)
@@ -34,6 +36,7 @@ def write_randomly(servers, draw, leases, steps):
             path, body = "kv/deleterange", {"key": b64(chosen[0]), "range_end": b64(chosen[0] + b"5")}
         else:
             puts = [{"key": b64(key), "value": b64(draw.randbytes(draw.choice([0, 5, 900]))), "lease": str(draw.choice([0, *leases]))} for key in chosen[1:]]
+            puts = [put if key.startswith(leased) else put | {"lease": "0"} for key, put in zip(chosen[1:], puts, strict=True)]
             operations = [{"request_delete_range": {"key": b64(chosen[0])}}, *({"request_put": put} for put in puts)]
             path, body = "kv/txn", {"success": draw.sample(operations, draw.randint(1, 3))}
         for server in servers:
@@ -59,7 +62,7 @@ def test_kept_revisions_answer_every_read_and_watch_as_etcd_does(site, version, 
         oldest = etcd.revision() if seed % 3 == 2 else draw.randint(2, etcd.revision())
         etcd.call("kv/compaction", revision=oldest)
     before = contents(etcd)
-    assert "Stop etcd now" in site.migrate(etcd, members, "--keep-revisions")
+    assert "Stop etcd now" in site.migrate(etcd, members, "--keep-revisions", UNHELD)
     assert contents(etcd) == before, "the source was written"
 
     copy = members[seed % 3]
@@ -81,12 +84,12 @@ def test_a_later_write_is_named_and_stays_in_the_status_until_it_is_accepted(sit
     assert "Nothing was copied" in site.migrate(etcd, members, "--dry-run")
     assert "nothing was copied" in site.migrate(etcd, members, answer="", code=1)
     assert members[0].phase() == "empty"
-    assert "equal: keys 2, leases 1" in site.migrate(etcd, members)
+    assert "equal: keys 2, leases 1" in site.migrate(etcd, members, UNHELD)
     assert members[0].keys() == etcd.keys()
     assert "compacted" in members[0].events(last, last)
 
     members[0].put("order/new")
-    assert "no client has written" in site.migrate(etcd, members) and "migration_problem" not in members[0].status()
+    assert "no client has written" in site.migrate(etcd, members, UNHELD) and "migration_problem" not in members[0].status()
     etcd.call("lease/revoke", ID=7)
     assert "7 was revoked with at least 29" in site.migrate(etcd, members, code=1)
     assert "last check failed" in members[0].status()["migration_problem"]
@@ -119,11 +122,68 @@ def test_a_lease_holder_is_named_and_its_copied_lease_waits_for_the_switch(site)
 
     etcd.call("lease/grant", ID=7, TTL=12)
     etcd.put("service", lease=7)
-    assert "run the command again in" in site.migrate(etcd, members)
+    assert "Waiting" not in site.migrate(etcd, members, "--unheld-prefix=service")
     assert int(members[0].call("lease/timetolive", ID=7)["TTL"]) > int(etcd.call("lease/timetolive", ID=7)["TTL"])
     assert (members[0].keys(), members[0].leases()) == (etcd.keys(), {7: 12}) and "migration_problem" not in members[0].status()
     until("the lease to expire in both", lambda: not etcd.keys() and not members[0].keys())
     assert 'warning: etcd has deleted "service"' in site.migrate(etcd, members)
+
+
+@pytest.mark.gate
+def test_a_holder_that_renews_late_is_found_and_a_stopped_ones_lock_is_free_at_the_switch(site):
+    etcd, members = site.etcd(), site.members(1)
+    site.migrate(etcd, members, "--prepare")
+    etcd.call("lease/grant", ID=7, TTL=12)
+    etcd.put("lock", lease=7)
+    until("half of the TTL", lambda: int(etcd.call("lease/timetolive", ID=7)["TTL"]) <= 6)
+    command = site.start("migrate", site.migration(etcd, members, "--yes"))
+    until("the wait", lambda: "for etcd's leases" in command.log() or not command.is_running())
+    etcd.renew(7)
+    assert command.child.wait(PATIENCE_SECONDS) == 1 and 'was renewed, and holds "lock"' in command.log()
+    assert "warning" not in site.migrate(etcd, members)
+    assert (members[0].keys(), members[0].leases()) == (etcd.keys(), etcd.leases()) == ([], {})
+
+
+@pytest.mark.gate
+def test_a_long_lease_fails_the_run_unless_all_its_keys_are_said_to_have_no_holder(site):
+    etcd, members = site.etcd(), site.members(1)
+    for lease in 7, 8:
+        etcd.call("lease/grant", ID=lease, TTL=3000)
+    etcd.put("events/1", lease=7)
+    etcd.put("lock", lease=7)
+    for flag in "--dry-run", "--prepare":
+        assert 'of "lock" has a TTL of 3000 s' in site.migrate(etcd, members, flag, "--unheld-prefix=events/")
+    assert 's left, and holds "lock"\n' in site.migrate(etcd, members, "--unheld-prefix=events/", code=1)
+    assert "unfinished" in members[0].status()["migration_problem"]
+    etcd.ctl("del", "lock")
+    site.migrate(etcd, members, "--unheld-prefix=events/")
+    assert (members[0].keys(), members[0].leases()) == (etcd.keys(), {7: 3000, 8: 3000})
+    assert "may still hold" in site.migrate(etcd, members, code=1) and "migration_problem" not in members[0].status()
+
+
+@pytest.mark.parametrize("writes,is_compacted", [(0, False), (2, False), pytest.param(3, False, marks=pytest.mark.gate), (3, True)])
+@pytest.mark.parametrize("flag", ["--yes", "--prepare"])
+def test_an_etcd_that_was_restored_after_the_copy_fails_the_run(site, flag, writes, is_compacted):
+    """With two writes, every key has the revisions and the version that it has in the copy, and the last event is the same."""
+    etcd, members, snapshot = site.etcd(), site.members(1), site.folder / "etcd.db"
+    etcd.ctl("snapshot", "save", snapshot)
+    etcd.put("config", "before")
+    etcd.put("counter")
+    site.migrate(etcd, members, "--prepare")
+    etcd.process.kill()
+    shutil.rmtree(site.folder / etcd.host)
+    peer = f"http://{etcd.host}:2380"
+    own = [f"--data-dir={site.folder / etcd.host}", f"--initial-cluster=default={peer}", f"--initial-advertise-peer-urls={peer}"]
+    run([ETCD.with_name("etcdutl"), "snapshot", "restore", snapshot, *own])
+    etcd.process = site.start("restored", etcd.process.child.args)
+    until("etcd to serve", etcd.revision)
+    for key in ["config", "counter", "counter"][:writes]:
+        etcd.put(key)
+    if is_compacted:
+        etcd.call("kv/compaction", revision=etcd.revision())
+    assert "restored" in site.migrate(etcd, members, flag, code=1)
+    output = site.migrate(etcd, members, code=1)
+    assert ('"config" has another value' if writes else "restored") in output and members[0].status()["migration_problem"]
 
 
 @pytest.mark.parametrize("version", [pytest.param("3.7", marks=pytest.mark.gate), "3.4", "3.5", "3.6"])
@@ -134,11 +194,12 @@ def test_a_prepared_copy_is_brought_up_to_date_exactly(site, version):
         write_randomly([etcd], draw, leases, 60)
         if is_compacted:
             etcd.call("kv/compaction", revision=etcd.revision())
-        output = site.migrate(etcd, members, "--prepare", answer="")
-        assert "Do not switch" in output and ("compacted" in output) == is_compacted and "warning" not in output
+        output = site.migrate(etcd, members, "--prepare", UNHELD, answer="")
+        assert "Do not switch" in output and ("compacted" in output) == ("again" in output) == is_compacted and "warning" not in output
         assert "unfinished" in members[1].status()["migration_problem"]
     write_randomly([etcd], draw, leases, 60)
-    assert "Compared" not in site.migrate(etcd, members, "--yes")
+    # Before 3.6, etcd has no hash for the revision that it has compacted.
+    assert ("Compared" in site.migrate(etcd, members, "--yes", UNHELD)) == (version < "3.6")
     members[2].process.kill()
     assert (members[1].keys(), members[1].leases()) == (etcd.keys(), etcd.leases())
     members[0].ctl("snapshot", "save", site.folder / "backup.db")
@@ -191,7 +252,8 @@ def test_kept_revisions_do_not_allow_the_end_of_a_lease(site):
     etcd, members = site.etcd(), site.members(1)
     etcd.call("lease/grant", ID=7, TTL=3000)
     etcd.put("lock", lease=7)
-    site.migrate(etcd, members, "--keep-revisions")
+    assert 'holds "lock"' in site.migrate(etcd, members, "--keep-revisions", code=1) and members[0].phase() == "empty"
+    site.migrate(etcd, members, "--keep-revisions", UNHELD)
     etcd.call("lease/revoke", ID=7)
     assert '"lock" was deleted with its lease' in site.migrate(etcd, members, code=1)
 

@@ -71,7 +71,7 @@ class World:
         self.work()
 
     def work(self):
-        write_randomly([self.etcd], self.draw, self.leases, self.draw.randrange(40))
+        write_randomly([self.etcd], self.draw, self.leases, self.draw.randrange(40), leased=b"k/")
 
     def change(self, kind):
         self.made.add(kind)
@@ -98,7 +98,7 @@ class World:
     def migrate(self, *flags, event=None):
         """Runs the command, with an event at a random moment. Returns its exit code, its output, and whether its last check came after the event."""
         self.runs += 1
-        command = self.site.start(f"run-{self.runs}", self.site.migration(self.etcd, self.members, "--yes", *flags))
+        command = self.site.start(f"run-{self.runs}", self.site.migration(self.etcd, self.members, "--yes", "--unheld-prefix=k/", *flags))
         is_before_check = False
         if event:
             with contextlib.suppress(subprocess.TimeoutExpired):

@@ -138,7 +138,7 @@ def test_patroni_commits_throughout_a_migration_and_switches_over_afterwards(sit
             set_paused(nodes, True)
             for node in standby, primary:
                 node.stop()
-            site.migrate(etcd, members, "--user=root:secret", "--yes")
+            site.migrate(etcd, members, "--user=root:secret", "--yes", "--unheld-prefix=/service/")
             etcd.process.kill()
             for node in nodes:
                 node.start(members[0])

@@ -380,6 +380,9 @@ pub(super) struct Migrate {
     /// Keep etcd's revisions and history, so that watchers resume. Safe only if etcd's revision never rises again.
     #[arg(long)]
     pub(super) keep_revisions: bool,
+    /// No client renews the leases of the keys with this prefix, so do not wait for them to end; '' for all keys. Repeatable.
+    #[arg(long, value_name = "PREFIX")]
+    pub(super) unheld_prefix: Vec<String>,
     /// Only check the limits, users and versions. Writers can keep running.
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -30,6 +30,9 @@ pub struct Record {
     /// Whether all keys were compared and found equal.
     #[serde(default)]
     pub compared: bool,
+    /// etcd's hash of its history up to `revision`. It is removed before the copy is changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
     /// Whether etcd had authentication enabled, which its auth revision does not show.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_enabled: Option<bool>,
@@ -51,6 +54,17 @@ pub struct Record {
     /// Why the cluster may differ from etcd; empty if nothing is known against it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub problem: String,
+}
+
+/// A response of etcd's `HashKV`. A restored etcd keeps its cluster ID and reuses revisions, but it has another hash for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History {
+    /// The last revision that the hash covers.
+    pub revision: i64,
+    /// The revision up to which etcd had compacted. The hash depends on it.
+    pub compact_revision: i64,
+    /// The hash.
+    pub hash: u32,
 }
 
 /// The state of etcd up to which a check has reported its changes.

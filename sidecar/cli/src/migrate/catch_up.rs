@@ -56,7 +56,9 @@ impl CatchUp<'_> {
             // The check that follows names the changes.
             return Ok(());
         }
-        if record.lease_sum.take().is_some() {
+        // After an interruption the copy is ahead of the record, so the hash would not cover all that it has.
+        let had_history = record.history.take_if(|history| history.revision != revision).is_some();
+        if record.lease_sum.take().is_some() || had_history {
             self.target.store(record).await?;
         }
         let copied = self.copy.leases().await?;
@@ -199,7 +201,7 @@ impl CatchUp<'_> {
             return Ok(());
         }
         Err(CliError::Incomplete(format!(
-            "etcd has {} keys at revision {revision}, and the copy has {}: migrate into a new cluster",
+            "etcd has {} keys at revision {revision}, and the copy has {}, as after a restore of etcd: migrate into a new cluster",
             original.count, copied.count
         )))
     }

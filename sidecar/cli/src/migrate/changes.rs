@@ -1,7 +1,7 @@
 //! Finds what clients have changed in etcd since the copy. [`super::classify`] decides what each observation means.
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use outrigger_etcd_file::Verified;
@@ -9,17 +9,20 @@ use outrigger_proto::etcdserverpb::RangeRequest;
 use outrigger_proto::migration::{Leases, Record};
 use outrigger_text::lease_hex;
 
-use super::classify::{KeyChange, LeaseChange, Observed, key_change};
+use super::classify::{KeyChange, LeaseChange, MAX_AWAITED_SECONDS, Observed, key_change};
 use super::download::Download;
-use super::findings::{Findings, quoted};
+use super::findings::{Findings, named, quoted};
+use super::holders::Held;
 use super::store::{NO_BOUND, PAGE_KEYS, REQUESTS_AT_ONCE, Store, key_after};
 use crate::error::CliError;
 use crate::output::note;
 
-/// How often the leases are read before the command gives up on a short one, or on an etcd that keeps electing leaders.
-const MAX_LEASE_ROUNDS: usize = 5;
-/// How many keys of a lease are named.
-const NAMED_KEYS: usize = 3;
+/// How many elections the command sits through before it gives up on etcd's leases.
+const MAX_ELECTIONS: usize = 5;
+/// How often the leases are read while the command waits for their end.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// etcd revokes expired leases at a limited rate, so it gets this much more time.
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What etcd's API shows of its users and roles.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +60,7 @@ pub(super) fn auth(now: AuthState, record: &Record, findings: &mut Findings) {
 
 /// Reads all leases. If etcd elects a leader meanwhile, they are read again.
 pub(super) async fn observe(etcd: &Store) -> Result<Observed, CliError> {
-    for _ in 0..MAX_LEASE_ROUNDS {
+    for _ in 0..MAX_ELECTIONS {
         let term = etcd.header().await?.raft_term;
         let from_millis = now_millis();
         let lifetime = async |id| Ok::<_, CliError>(etcd.lifetime(id).await?.map(|lease| (id, lease)));
@@ -71,51 +74,51 @@ pub(super) async fn observe(etcd: &Store) -> Result<Observed, CliError> {
     Err(unstable())
 }
 
-/// Finds the leases that clients have changed. It waits for the next renewal of those up to `max_ttl_seconds`.
+/// Finds the leases that clients have changed, and returns what it saw last. If there is no problem, it waits for `awaited` to end,
+/// unless one of them has too much time left.
 ///
 /// A new leader of etcd renews every lease, so after an election `baseline` is replaced and the wait starts over.
 pub(super) async fn leases(
     etcd: &Store,
     baseline: &mut Leases,
-    max_ttl_seconds: i64,
+    awaited: &Held,
     findings: &mut Findings,
-) -> Result<(), CliError> {
-    for round in 1..=MAX_LEASE_ROUNDS {
+) -> Result<Observed, CliError> {
+    let (mut elections, mut deadline) = (0, None);
+    while elections < MAX_ELECTIONS {
         let now = observe(etcd).await?;
         for (id, change) in now.changes_since(baseline) {
             if !findings.is_full() {
                 findings.problem(describe(etcd, id, change).await?);
             }
         }
-        let has_elected = now.term != baseline.term;
         if findings.has_problem() {
-            return Ok(());
-        } else if has_elected {
-            *baseline = now.baseline();
+            return Ok(now);
+        } else if now.term != baseline.term {
+            (*baseline, elections, deadline) = (now.baseline(), elections + 1, None);
         }
-        match now.renewals_due(max_ttl_seconds).max() {
-            Some(_) if round == MAX_LEASE_ROUNDS && has_elected => break,
-            Some(due) if round < MAX_LEASE_ROUNDS => {
-                note(&format!(
-                    "Waiting {:.1} s to see whether a client still renews a lease in etcd",
-                    due.as_secs_f64()
-                ));
-                tokio::time::sleep(due).await;
-            }
-            Some(_) | None => {
-                warn_of_holders(&now, findings);
-                return Ok(());
-            }
+        let Some(seconds) = awaited.seconds_left(&now).filter(|seconds| *seconds <= MAX_AWAITED_SECONDS)
+        else {
+            return Ok(now);
+        };
+        let deadline = *deadline.get_or_insert_with(|| {
+            note(&format!(
+                "Waiting {} s for etcd's leases to end, which shows that no client holds one",
+                seconds + 1
+            ));
+            Instant::now() + Duration::from_secs(seconds.unsigned_abs()) + REVOCATION_TIMEOUT
+        });
+        if Instant::now() > deadline {
+            return Ok(now);
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(unstable())
 }
 
 async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, CliError> {
     let keys = etcd.attached_keys(id).await?;
-    let mut named = Vec::from_iter(keys.iter().take(NAMED_KEYS).map(|key| quoted(key)));
-    named.extend((keys.len() > NAMED_KEYS).then(|| "more".to_owned()));
-    let holding = if named.is_empty() { String::new() } else { format!(", and holds {}", named.join(", ")) };
+    let holding = if keys.is_empty() { String::new() } else { format!(", and holds {}", named(&keys)) };
     let id = lease_hex(id);
     Ok(match change {
         LeaseChange::Granted => format!("the lease {id} was granted{holding}"),
@@ -124,17 +127,6 @@ async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, 
             format!("the lease {id} was revoked with at least {early_seconds} s left")
         }
     })
-}
-
-fn warn_of_holders(now: &Observed, findings: &mut Findings) {
-    let due = Vec::from_iter(now.renewals_due(i64::MAX));
-    if let Some(longest) = due.iter().max() {
-        findings.warn(format!(
-            "leases that a client may still hold, because their next renewal is not due yet: {}; unless you know that those clients are stopped, run the command again in {} s before you switch",
-            due.len(),
-            (*longest + Duration::from_millis(999)).as_secs()
-        ));
-    }
 }
 
 fn unstable() -> CliError {
@@ -147,7 +139,7 @@ fn now_millis() -> i64 {
 
 /// Finds the keys that were changed after the record's revision.
 ///
-/// An expiry is only a warning, because the lease ends in the new cluster too. With kept revisions it is a problem: both would use one
+/// An expiry is no problem, because the lease ends in the new cluster too. With kept revisions it is one: both would use one
 /// revision for different events.
 pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings) -> Result<(), CliError> {
     let current = etcd.header().await?.revision;
@@ -183,6 +175,7 @@ pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings)
                         "{key} was deleted with its lease, which --keep-revisions does not allow"
                     ));
                 }
+                KeyChange::EndedWithLease(_) if !record.verified => {}
                 KeyChange::EndedWithLease(lease) => findings.warn(format!(
                     "etcd has deleted {key} with the lease {}; the copy expires unless a client renews it",
                     lease_hex(lease)

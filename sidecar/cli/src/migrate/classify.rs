@@ -4,11 +4,12 @@
 //! neither: a keepalive changes only the leader's memory. So a lease is judged by when it will end, which only a client or an election moves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use outrigger_proto::migration::Leases;
 use outrigger_proto::mvccpb::Event;
 
+/// The clients are paused while the command waits for a lease to end. About a longer wait, a person decides.
+pub(super) const MAX_AWAITED_SECONDS: i64 = 60;
 /// As many as fit into the cluster's metadata value of 64 KiB.
 const MAX_RECORDED_LEASES: usize = 2000;
 /// etcd rounds the time that is left down to whole seconds.
@@ -19,6 +20,13 @@ const SECOND_MILLIS: i64 = 1000;
 pub(super) struct Lifetime {
     pub(super) granted_seconds: i64,
     pub(super) left_seconds: i64,
+}
+
+impl Lifetime {
+    /// A new leader adds an election timeout to the TTL, and an overdue lease has less than nothing left. Neither is counted.
+    pub(super) fn seconds_to_end(self) -> i64 {
+        self.left_seconds.min(self.granted_seconds).max(0)
+    }
 }
 
 /// All of etcd's leases, read between two times.
@@ -91,19 +99,11 @@ impl Observed {
         });
         alive.chain(revoked).collect()
     }
+}
 
-    /// For each lease up to this TTL, how long it may take until a client that still holds it renews it.
-    ///
-    /// etcd's client libraries renew after a third of the TTL. One more second allows for a late one.
-    pub(super) fn renewals_due(&self, max_ttl_seconds: i64) -> impl Iterator<Item = Duration> {
-        let short = self.leases.values().filter(move |lease| lease.granted_seconds <= max_ttl_seconds);
-        short.filter_map(|Lifetime { granted_seconds, left_seconds }| {
-            let least_age_seconds = (granted_seconds - left_seconds - 1).max(0);
-            let due_millis =
-                granted_seconds * SECOND_MILLIS / 3 + SECOND_MILLIS - least_age_seconds * SECOND_MILLIS;
-            (due_millis > 0).then(|| Duration::from_millis(due_millis.unsigned_abs()))
-        })
-    }
+/// Whether a leased key may be a lock, given the prefixes of which a person has said otherwise.
+pub(super) fn may_be_held(key: &[u8], unheld: &[String]) -> bool {
+    !unheld.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
 }
 
 /// `leases` were listed after the event. The watch must have asked for previous versions.
@@ -159,16 +159,6 @@ mod tests {
         let of_seven =
             |left| observed(1, 10_000, Some(left)).changes_since(&baseline).into_iter().find(|it| it.0 == 7);
         assert_eq!([of_seven(40), of_seven(59)], [None, Some((7, LeaseChange::Renewed))]);
-    }
-
-    #[test]
-    fn a_lease_may_have_a_holder_until_a_renewal_is_overdue() {
-        for (left, max_ttl, seconds) in
-            [(61, 60, Some(21)), (59, 60, Some(21)), (39, 60, Some(1)), (38, 60, None), (59, 10, None)]
-        {
-            let due = observed(1, 0, Some(left)).renewals_due(max_ttl).next();
-            assert_eq!(due, seconds.map(Duration::from_secs), "{left} s left");
-        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::changes::{self, AuthState};
 use super::classify::Observed;
 use super::download::Download;
 use super::findings::Findings;
+use super::holders::Held;
 use super::members::{self, Depth};
 use super::store::Store;
 use super::{Migration, WRITTEN, checks};
@@ -37,7 +38,8 @@ struct Snapshot {
 impl Migration<'_> {
     /// The checks of `--dry-run`.
     pub(super) async fn check_only(&self) -> Result<(), CliError> {
-        self.check(&self.snapshot().await?).await.map(drop)
+        self.check(&self.snapshot().await?).await?;
+        self.announce_leases(&Store::connect(&self.source).await?).await
     }
 
     /// Unless the run only prepares, etcd's clients must be stopped.
@@ -138,6 +140,11 @@ impl Migration<'_> {
         changes::keys(&etcd, &record, &mut findings).await?;
         if findings.has_problem() {
             findings.conclude(WRITTEN, "Nothing was copied. Stop the writers, and run the command again.")?;
+        }
+        // After the copy, such a lease could not end without a new revision.
+        if self.args.keep_revisions {
+            let leases = changes::observe(&etcd).await?;
+            Held::among(&etcd, &leases, &self.args.unheld_prefix).await?.refuse(&leases)?;
         }
         Ok(())
     }

@@ -1,11 +1,15 @@
 //! The problems and warnings of one step of a migration, in bounded memory.
 
+use bytes::Bytes;
+
 use crate::error::CliError;
 use crate::output::note;
 
 /// How many problems, and how many warnings, are printed.
 const MAX_LISTED: usize = 20;
 const MAX_KEY_BYTES: usize = 512;
+/// How many keys of a lease are named.
+const NAMED_KEYS: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
@@ -52,6 +56,13 @@ fn add(list: &mut Vec<String>, text: String) {
     if list.len() <= MAX_LISTED && !list.contains(&text) {
         list.push(if list.len() < MAX_LISTED { text } else { "and more".to_owned() });
     }
+}
+
+/// The first few of these keys.
+pub(super) fn named(keys: &[Bytes]) -> String {
+    let mut named = Vec::from_iter(keys.iter().take(NAMED_KEYS).map(|key| quoted(key)));
+    named.extend((keys.len() > NAMED_KEYS).then(|| "more".to_owned()));
+    named.join(", ")
 }
 
 pub(super) fn quoted(key: &[u8]) -> String {

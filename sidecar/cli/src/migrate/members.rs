@@ -18,7 +18,7 @@ use crate::error::CliError;
 /// A frozen member must not lengthen the clients' pause by more.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member reads its whole database for a hash.
-const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// A compaction or a lease may reach the members between two reads, so only a lasting difference counts.
 const ATTEMPTS: usize = 3;
 

@@ -11,6 +11,8 @@ mod compare;
 mod copy;
 mod download;
 mod findings;
+mod history;
+mod holders;
 mod input;
 mod members;
 mod source;

@@ -13,18 +13,16 @@ use super::classify::Observed;
 use super::compare::Comparison;
 use super::copy::Baseline;
 use super::findings::Findings;
+use super::holders::Held;
 use super::members::{self, Depth};
 use super::store::Store;
-use super::{Migration, WRITTEN, changes, checks};
+use super::{Migration, WRITTEN, changes, checks, history};
 use crate::error::CliError;
 use crate::output::note;
 
 const DIFFERS: &str = "the new cluster differs from etcd";
 const OUTDATED: &str = "the copy cannot be brought up to date";
 const USED_EARLY: &str = "a client has changed a key or a lease in the new cluster before the switch";
-/// The longest TTL whose next renewal is awaited: while the clients are paused, and in a later run.
-const AWAITED_TTL_SECONDS: i64 = 10;
-const LATER_AWAITED_TTL_SECONDS: i64 = 60;
 /// A run that copies only a few changes would otherwise be over before a forgotten writer shows.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
@@ -52,7 +50,7 @@ impl Migration<'_> {
             if record.leases.is_none() {
                 record.leases = Some(changes::observe(etcd).await?.baseline());
             }
-            self.check_unused(etcd, &mut record, LATER_AWAITED_TTL_SECONDS).await?;
+            self.check_unused(etcd, &mut record).await?;
         } else if self.args.prepare {
             self.prepare(etcd, &mut record).await?;
             return Ok(record);
@@ -94,17 +92,49 @@ impl Migration<'_> {
         } else if !self.can_catch_up(copy, record).await? {
             findings.problem(USED_EARLY.to_owned());
         }
+        let revision = etcd.header().await?.revision;
+        if revision < record.revision {
+            findings.problem(format!(
+                "etcd is at revision {revision}, and the copy at {}: etcd was restored or recreated",
+                record.revision
+            ));
+        }
         self.conclude(findings, OUTDATED, false, record).await?;
         if !std::mem::replace(&mut record.prepared, true) {
             self.target.store(record).await?;
         }
-        let catch_up = CatchUp { etcd, copy, target: &self.target };
-        catch_up.run(record).await?;
+        self.catch_up(etcd, copy, record).await?;
         if !record.compared {
             let findings = self.compare(etcd, copy, record, &Observed::default()).await?;
             self.conclude(findings, DIFFERS, false, record).await?;
             record.compared = true;
-            catch_up.run(record).await?;
+            CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+        }
+        record.history = history::up_to(&self.source, record.revision).await?;
+        self.target.store(record).await?;
+        self.announce_leases(etcd).await
+    }
+
+    /// Warns of the leases that would fail the last run.
+    pub(super) async fn announce_leases(&self, etcd: &Store) -> Result<(), CliError> {
+        let (leases, mut findings) = (changes::observe(etcd).await?, Findings::default());
+        Held::among(etcd, &leases, &self.args.unheld_prefix).await?.announce(&leases, &mut findings);
+        findings.conclude("", "")
+    }
+
+    /// Copies what has changed since an earlier run, if it can. That run's comparison counts only if etcd's history is still the same.
+    async fn catch_up(&self, etcd: &Store, copy: &Store, record: &mut Record) -> Result<(), CliError> {
+        let recorded = record.history.filter(|_| record.compared);
+        let copied = async {
+            if self.can_catch_up(copy, record).await? {
+                CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+            }
+            Ok(())
+        };
+        let (is_unchanged, ()) = tokio::try_join!(history::is_unchanged(&self.source, recorded), copied)?;
+        if record.compared && !is_unchanged {
+            note("Comparing all keys again, because etcd may have been restored since they were compared");
+            record.compared = false;
         }
         Ok(())
     }
@@ -123,9 +153,7 @@ impl Migration<'_> {
             Some(leases) => leases,
             None => {
                 let leases = changes::observe(etcd).await?;
-                if self.can_catch_up(copy, record).await? {
-                    CatchUp { etcd, copy, target: &self.target }.run(record).await?;
-                }
+                self.catch_up(etcd, copy, record).await?;
                 leases
             }
         };
@@ -134,12 +162,18 @@ impl Migration<'_> {
         record.compared |= compared.as_ref().is_ok_and(|findings| !findings.has_problem());
         tokio::time::sleep_until(quiet_until).await;
         // A change explains a difference, and a compaction after it a failed read, so it is reported first.
-        self.check_unused(etcd, record, AWAITED_TTL_SECONDS).await?;
+        self.check_unused(etcd, record).await?;
         let mut findings = compared?;
         if record.prepared && !self.can_catch_up(copy, record).await? {
             findings.problem(USED_EARLY.to_owned());
         }
-        self.conclude(findings, DIFFERS, false, record).await
+        self.conclude(findings, DIFFERS, false, record).await?;
+        // Leases have expired meanwhile. In the copy their locks would block the clients for another TTL.
+        if etcd.header().await?.revision > record.revision && self.can_catch_up(copy, record).await? {
+            CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+            self.check_unused(etcd, record).await?;
+        }
+        Ok(())
     }
 
     /// Whether the migration is unfinished, and no client has changed a key or a lease of the copy.
@@ -151,7 +185,7 @@ impl Migration<'_> {
             && record.lease_sum.is_none_or(|sum| sum == leases))
     }
 
-    /// Keys are compared only once, because a catch-up reads back what it changes.
+    /// Keys are not compared again after a catch-up, because it reads back what it changes.
     async fn compare(
         &self,
         etcd: &Store,
@@ -161,12 +195,12 @@ impl Migration<'_> {
     ) -> Result<Findings, CliError> {
         let mut comparison = Comparison { etcd, copy, findings: Findings::default() };
         let leases = comparison.leases(leases).await?;
+        if record.auth_enabled.is_none() {
+            record.auth_enabled = Some(changes::auth_state(etcd, &self.args.data_dir).await?.is_enabled);
+        }
+        let managed = self.managed.clone().unwrap_or_default();
+        let users = comparison.users(&managed, record.auth_enabled == Some(true)).await?;
         if !record.compared {
-            if record.auth_enabled.is_none() {
-                record.auth_enabled = Some(changes::auth_state(etcd, &self.args.data_dir).await?.is_enabled);
-            }
-            let managed = self.managed.clone().unwrap_or_default();
-            let users = comparison.users(&managed, record.auth_enabled == Some(true)).await?;
             let keys = comparison.keys(record).await?;
             let leases = if self.args.prepare { String::new() } else { format!(" leases {leases},") };
             if !comparison.findings.has_problem() {
@@ -176,16 +210,16 @@ impl Migration<'_> {
         Ok(comparison.findings)
     }
 
-    /// Fails if a client has changed anything in etcd since the copy.
-    async fn check_unused(
-        &self,
-        etcd: &Store,
-        record: &mut Record,
-        awaited_ttl_seconds: i64,
-    ) -> Result<(), CliError> {
+    /// Fails if a client has changed anything in etcd since the copy, or may still hold a lease.
+    async fn check_unused(&self, etcd: &Store, record: &mut Record) -> Result<(), CliError> {
         let mut findings = Findings::default();
-        changes::leases(etcd, record.leases.get_or_insert_default(), awaited_ttl_seconds, &mut findings)
-            .await?;
+        // A writer is reported before the wait too, so that the clients do not pause in vain.
+        changes::keys(etcd, record, &mut findings).await?;
+        let held = Held::among(etcd, &changes::observe(etcd).await?, &self.args.unheld_prefix).await?;
+        // With kept revisions, an expiry would spoil the copy.
+        let awaited = if record.first_revision == record.revision { &Held::default() } else { &held };
+        let leases =
+            changes::leases(etcd, record.leases.get_or_insert_default(), awaited, &mut findings).await?;
         let revision = etcd.header().await?.revision;
         changes::keys(etcd, record, &mut findings).await?;
         let mut of_auth = Findings::default();
@@ -207,7 +241,8 @@ impl Migration<'_> {
                 findings.warn(format!("{USED_EARLY}, so nothing more is copied"));
             }
         }
-        self.conclude(findings, WRITTEN, is_repairable, record).await
+        self.conclude(findings, WRITTEN, is_repairable, record).await?;
+        held.refuse(&leases)
     }
 
     /// Records a failure in the cluster. `is_repairable` says that the next run can copy what is missing.
