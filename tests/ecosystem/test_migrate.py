@@ -248,6 +248,14 @@ def test_a_diverged_member_is_named_and_an_unreachable_one_too(site, differs_in)
     assert '"e0" could not be reached' in site.migrate(usual, members)
 
 
+def test_a_member_that_no_majority_confirms_is_copied_only_on_request(site):
+    (etcd, other, _), members = site.etcd_cluster(f"--advertise-client-urls=http://{next(site.hosts)}:2379"), site.members(1)
+    output = site.migrate(etcd, members, code=1)
+    assert "no majority" in output and '"e1" at' in output and members[0].phase() == "empty"
+    assert '"e2" could not be reached' in site.migrate(etcd, members, "--dry-run", f"--endpoints={other.url}")
+    site.migrate(etcd, members, "--allow-unreachable")
+
+
 def test_kept_revisions_do_not_allow_the_end_of_a_lease(site):
     etcd, members = site.etcd(), site.members(1)
     etcd.call("lease/grant", ID=7, TTL=3000)

@@ -383,6 +383,9 @@ pub(super) struct Migrate {
     /// No client renews the leases of the keys with this prefix, so do not wait for them to end; '' for all keys. Repeatable.
     #[arg(long, value_name = "PREFIX")]
     pub(super) unheld_prefix: Vec<String>,
+    /// Copy although no majority of etcd's members can be reached to compare their data.
+    #[arg(long)]
+    pub(super) allow_unreachable: bool,
     /// Only check the limits, users and versions. Writers can keep running.
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -92,6 +92,7 @@ async fn run(
     command.extend((!how.accept).then_some(endpoints.as_str()));
     command.extend(how.keep_revisions.then_some("--keep-revisions"));
     command.extend(unheld.iter().map(String::as_str));
+    command.extend(how.allow_unreachable.then_some("--allow-unreachable"));
     let pod = ClusterName(how.name.clone()).pod(PodId::main(0));
     if ask::attached(&reader.pods(), &pod, &command, &serde_json::json!(input).to_string()).await? {
         return Ok(());
@@ -103,7 +104,9 @@ async fn run(
         "set spec.sidecar.image to 0.3.0 or later"
     } else if version.starts_with("0.3.") && (how.prepare || how.accept) {
         "set spec.sidecar.image to 0.4.0 or later"
-    } else if (version.starts_with("0.3.") || version.starts_with("0.4.")) && !unheld.is_empty() {
+    } else if (version.starts_with("0.3.") || version.starts_with("0.4."))
+        && (how.allow_unreachable || !unheld.is_empty())
+    {
         "set spec.sidecar.image to 0.5.0 or later"
     } else {
         "it is safe to run it again, once that pod is running"

@@ -23,6 +23,9 @@ pub(crate) struct MigrateArgs {
     /// No client renews the leases of the keys with this prefix, so do not wait for them to end; '' for all keys. Repeatable
     #[arg(long, value_name = "PREFIX")]
     pub(crate) unheld_prefix: Vec<String>,
+    /// Copy although no majority of etcd's members can be reached to compare their data
+    #[arg(long)]
+    pub(crate) allow_unreachable: bool,
     /// Only check the limits, users and versions. Writers can keep running
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -95,8 +95,10 @@ impl Migration<'_> {
             marks_end: true,
         };
         let download = Download::from(&etcd, status.db_size.unsigned_abs(), &self.args.data_dir);
-        let (download, ()) =
-            tokio::try_join!(download, members::check(&self.endpoints, &etcd, Depth::Hashes))?;
+        let (download, ()) = tokio::try_join!(
+            download,
+            members::check(&self.endpoints, &etcd, Depth::Hashes, !self.args.allow_unreachable)
+        )?;
         Ok(Snapshot { download, version: status.version, origin, baseline, members })
     }
 

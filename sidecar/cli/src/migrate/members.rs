@@ -10,6 +10,7 @@ use futures::future::{join_all, try_join_all};
 use outrigger_proto::etcdserverpb as pb;
 use tonic::Code;
 
+use super::RETRY_PAUSE;
 use super::findings::Findings;
 use super::store::Store;
 use crate::connect::Endpoints;
@@ -38,13 +39,24 @@ struct State {
     leases: Option<BTreeSet<i64>>,
 }
 
-pub(super) async fn check(given: &Endpoints, etcd: &Store, depth: Depth) -> Result<(), CliError> {
+/// With `needs_majority`, it fails unless enough members are reached to outvote one that differs.
+pub(super) async fn check(
+    given: &Endpoints,
+    etcd: &Store,
+    depth: Depth,
+    needs_majority: bool,
+) -> Result<(), CliError> {
     let mut findings = Findings::default();
     let voters = Vec::from_iter(etcd.members().await?.into_iter().filter(|member| !member.is_learner));
     if voters.len() < 2 {
         return Ok(());
     }
-    let reached = connect(given, etcd.header().await?.cluster_id, &voters).await;
+    let cluster_id = etcd.header().await?.cluster_id;
+    let reached = if needs_majority {
+        connect_to_majority(given, cluster_id, &voters).await?
+    } else {
+        connect(given, cluster_id, &voters).await
+    };
     let mut members = Vec::new();
     for voter in &voters {
         match reached.get(&voter.id) {
@@ -82,6 +94,34 @@ pub(super) async fn check(given: &Endpoints, etcd: &Store, depth: Depth) -> Resu
         "etcd's members have different data",
         "Find out which data is right, and remove the other members from etcd (`etcdctl member remove ID`). Then run the command again.",
     )
+}
+
+/// During an election no member serves, so it tries several times.
+async fn connect_to_majority(
+    given: &Endpoints,
+    cluster_id: u64,
+    voters: &[pb::Member],
+) -> Result<BTreeMap<u64, Store>, CliError> {
+    let mut missing = Vec::new();
+    for _ in 0..ATTEMPTS {
+        let reached = connect(given, cluster_id, voters).await;
+        missing = Vec::from_iter(
+            voters
+                .iter()
+                .filter(|voter| !reached.contains_key(&voter.id))
+                .map(|voter| (&voter.name, &voter.client_ur_ls)),
+        );
+        if 2 * missing.len() < voters.len() {
+            return Ok(reached);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let missing =
+        Vec::from_iter(missing.iter().map(|(name, urls)| format!("{name:?} at {urls:?}"))).join(", ");
+    Err(CliError::Incomplete(format!(
+        "no majority of etcd's members can be compared, so the one that is read may have other data. These cannot be reached: {missing}\n\
+         Add their addresses to --endpoints, or pass --allow-unreachable to trust that one member."
+    )))
 }
 
 /// A connection to each member that serves: at `--endpoints`, or else at the URLs that it advertises.

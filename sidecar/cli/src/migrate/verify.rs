@@ -41,7 +41,8 @@ impl Migration<'_> {
             findings.conclude("etcd cannot be checked", "The new cluster is unchanged.")?;
             // The run that compared the keys has also compared the hashes, and the clients are waiting now.
             let depth = if record.compared && !record.verified { Depth::Revisions } else { Depth::Hashes };
-            members::check(&self.endpoints, etcd, depth).await?;
+            let needs_majority = !(record.compared || record.verified || self.args.allow_unreachable);
+            members::check(&self.endpoints, etcd, depth, needs_majority).await?;
         }
         record.auth_enabled =
             record.auth_enabled.or(baseline.as_ref().map(|baseline| baseline.auth.is_enabled));
