@@ -84,7 +84,7 @@ def test_sparse_files_keep_their_names_and_bytes(hosts, source, flags):
 def test_owners_modes_and_times_pass_through_a_user_who_is_not_root(hosts, site):
     work = site.folder / "work"
     work.mkdir()
-    shutil.copy(OUTRIGGER, work)
+    shutil.copy(OUTRIGGER, work / "outrigger")
 
     def files(*words, data=None):
         command = ["./outrigger", "files", *words, "--election=job", f"--endpoints={hosts.members[0].host}:2379"]
