@@ -198,8 +198,8 @@ def test_a_prepared_copy_is_brought_up_to_date_exactly(site, version):
         assert "Do not switch" in output and ("compacted" in output) == ("again" in output) == is_compacted and "warning" not in output
         assert "unfinished" in members[1].status()["migration_problem"]
     write_randomly([etcd], draw, leases, 60)
-    # Before 3.6, etcd has no hash for the revision that it has compacted.
-    assert ("Compared" in site.migrate(etcd, members, "--yes", UNHELD)) == (version < "3.6")
+    # etcd 3.4 has no hash for the revision that it has compacted.
+    assert ("Compared" in site.migrate(etcd, members, "--yes", UNHELD)) == (version == "3.4")
     members[2].process.kill()
     assert (members[1].keys(), members[1].leases()) == (etcd.keys(), etcd.leases())
     members[0].ctl("snapshot", "save", site.folder / "backup.db")
