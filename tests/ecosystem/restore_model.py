@@ -3,7 +3,6 @@
 import collections
 import re
 from dataclasses import dataclass, field
-from datetime import datetime
 
 from backup_store import NAME, rfc3339
 
@@ -116,15 +115,12 @@ class Model:
     def check_time(self, moment, *flags):
         done = self.restore("time", f"--to-time={rfc3339(moment)}", *flags)
         if done.returncode:
+            self.outcomes["time in a pause"] += "does not date the commits" in done.stderr
             return self.follow_advice(done, (f"--to-time={rfc3339(moment)}", *flags), lambda folder: self.check_time(moment, folder))
         complete_until = moment - PRECISION_SECONDS - ROUNDING_SECONDS
-        if named := re.search(r"does not date the commits from (\S+) to", done.stderr):
-            self.outcomes["time warned"] += 1
-            complete_until = min(complete_until, datetime.fromisoformat(named[1]).timestamp())
         started = [cluster for cluster in self.clusters if cluster.states[0].sent <= moment + ROUNDING_SECONDS]
-        # The production of that time, and a drill only while the store takes it for production.
-        allowed = [cluster for cluster in started if not cluster.is_drill][-1:] + [cluster for cluster in started if cluster is self.impostor]
-        assert any(cluster.had(done, complete_until, moment + ROUNDING_SECONDS) for cluster in allowed), [cluster.id for cluster in allowed]
+        production = [cluster for cluster in started if not cluster.is_drill][-1:]
+        assert any(cluster.had(done, complete_until, moment + ROUNDING_SECONDS) for cluster in production), [cluster.id for cluster in production]
 
     def follow_advice(self, refused, flags, again_in):
         """Does what a refusal suggests. That must never return data that a restore has discarded."""

@@ -101,19 +101,24 @@ class Life:
         self.start_archiver(cluster)
 
     def pause_archiver(self, cluster):
-        """Writes while the archiver is frozen, killed or stopped, for a time around the shortest pause that a restore refuses."""
+        """Writes while the archiver is frozen, killed or stopped, and then restores the times of those writes."""
         number = self.draw.choice([signal.SIGSTOP, signal.SIGKILL, signal.SIGTERM])
         frozen = cluster.archiver if number == signal.SIGSTOP else None
         if frozen:
             frozen.child.send_signal(number)
         else:
             self.stop_archiver(cluster, signal.SIGKILL if number == signal.SIGKILL else signal.SIGTERM)
-        end = time.monotonic() + self.draw.uniform(0.5, 4)
+        end, before = time.monotonic() + self.draw.choice([0.1, 0.1, 1, 3]), len(cluster.states)
         while time.monotonic() < end:
             self.write(cluster)
             time.sleep(0.3)
         if frozen:
             frozen.child.send_signal(signal.SIGCONT)
+        self.start_archiver(cluster)
+        # A stopping archiver uploads what it has caught up on.
+        self.stop_archiver(cluster)
+        for state in cluster.states[before:][:POINTS]:
+            self.model.check_time(state.acknowledged + 0.15)
         self.start_archiver(cluster)
 
     def save(self, cluster, *flags):

@@ -17,13 +17,13 @@ pub fn longest_pauses<'a>(files: &'a Files, chain: &'a Chain) -> LocalBoxFuture<
     Box::pin(async move {
         let pairs = chain.segments.iter().zip(chain.segments.iter().skip(1));
         let intervals = pairs.map(|(before, it)| (Unseen { from: before.end.millis, to: it.end.millis }, it));
-        let mut intervals = Vec::from_iter(intervals.filter(|(interval, _)| interval.is_pause()));
+        let mut intervals = Vec::from_iter(intervals.filter(|(interval, _)| interval.is_long()));
         intervals.sort_by_key(|(interval, _)| Reverse(interval.to - interval.from));
         let mut pauses = BTreeSet::new();
         for (_, segment) in intervals.into_iter().take(MAX_READS) {
             let seen = sightings(files, chain, segment).await.unwrap_or_default();
             let mut unseen = seen.iter().map(|it| Unseen { from: it.in_sync_millis, to: it.seen_millis });
-            pauses.extend(unseen.find(|unseen| unseen.is_pause()));
+            pauses.extend(unseen.find(|unseen| unseen.is_long()));
         }
         pauses
     })

@@ -28,7 +28,7 @@ pub(super) struct Replayed {
     pub(super) previous_revision: i64,
     /// Why it stopped before its target.
     pub(super) shortfall: Option<String>,
-    /// The pauses of the archiver that it has passed.
+    /// The long pauses of the archiver that it has passed.
     pub(super) pauses: Vec<Unseen>,
     /// When other archivers saw the entries of the current segment. Only an observer needs that.
     also_seen: Vec<Sighting>,
@@ -177,7 +177,7 @@ impl Replayed {
             return Ok(());
         };
         let unseen = Unseen { from: batch.in_sync_millis, to: batch.seen_millis };
-        if unseen.is_pause() {
+        if unseen.is_long() {
             // All batches of one catching up begin at the same time.
             self.pauses.pop_if(|last| last.from == unseen.from);
             self.pauses.push(unseen);

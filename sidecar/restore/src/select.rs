@@ -3,10 +3,10 @@
 mod command;
 
 use outrigger_backup::StoreError;
-use outrigger_backup::archive::{Chain, Doubt, Located, Point, Sightings, Target};
+use outrigger_backup::archive::{Chain, Located, Point, Sightings, Target};
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::history::{Backup, History};
-use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, plan};
+use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, check_not_replaced, plan};
 use outrigger_backup::record::Position;
 use outrigger_text::error_chain;
 
@@ -283,11 +283,7 @@ impl Selector<'_> {
                 "{target} is inside one log entry, such as the expiry of several leases: choose revision {before} or {after}"
             )));
         }
-        let doubt = doubt.map(|doubt| match doubt {
-            Doubt::Shortfall(why) => Shortfall::Certain(why),
-            Doubt::Brief(unseen) => Shortfall::Possible(format!("{unseen}, and they are left out")),
-        });
-        let shortfall = replayed.shortfall.take().map(Shortfall::Certain).or(doubt);
+        let shortfall = replayed.shortfall.take().or(doubt.map(|it| it.to_string())).map(Shortfall::Certain);
         Ok(Reached { state: State::Replayed(replayed, chain.cluster.clone()), shortfall })
     }
 }

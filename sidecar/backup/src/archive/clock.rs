@@ -8,10 +8,10 @@ use std::fmt;
 use super::{Chain, Target};
 use crate::archive_name::{Segment, time_text};
 
-/// A restore by time may silently lack the commits of this last moment.
+/// The resolution of the archive's times: a restore by time may lack the commits of this last moment, and no earlier one.
 const PRECISION_MILLIS: i64 = 100;
-/// The members of 0.2.0 and 0.3.0 confirm an idle log only once a second, so a shorter interval need not be a pause of the archiver.
-const MAX_POLL_MILLIS: i64 = 2_500;
+/// Listings leave out shorter pauses, which any busy machine causes.
+const LONG_PAUSE_MILLIS: i64 = 2_500;
 /// The first entries of a segment are at most this much older than its end.
 const MAX_SEGMENT_MILLIS: i64 = 10_000;
 /// Clocks that differ by less than this agree.
@@ -50,10 +50,10 @@ pub struct Unseen {
 }
 
 impl Unseen {
-    /// Whether it is longer than the time between two reads of a running archiver.
+    /// Whether it is so long that the archiver was stopped or cut off, and not only slow.
     #[must_use]
-    pub const fn is_pause(self) -> bool {
-        self.to - self.from > MAX_POLL_MILLIS
+    pub const fn is_long(self) -> bool {
+        self.to - self.from > LONG_PAUSE_MILLIS
     }
 }
 
@@ -65,20 +65,22 @@ impl fmt::Display for Unseen {
             time_text(self.from),
             time_text(self.to)
         )?;
-        if self.is_pause() {
+        if self.is_long() {
             f.write_str(", when an archiver was not following the cluster")?;
         }
         Ok(())
     }
 }
 
-/// Why a restore by time may lack commits from before that time.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a restore by time may lack commits from before that time. It then fails unless the user accepts less.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Doubt {
-    /// The restore fails unless the user accepts less.
-    Shortfall(String),
-    /// The next commit was seen so soon afterwards that the restore only warns.
-    Brief(Unseen),
+    /// The files end or break off before the time.
+    #[error("{0}")]
+    Unreached(String),
+    /// The time is in a pause of the archiver.
+    #[error("{0}, so choose one of those two times, or a revision")]
+    Paused(Unseen),
 }
 
 /// The segments that were read. An unusable one has no sightings.
@@ -142,15 +144,18 @@ impl Search<'_> {
         let ends = self.chain.segments.iter().map(|segment| segment.end);
         let sealed = ends.filter(|end| end.millis <= self.millis).map(|end| end.index).max();
         let (windows, seen) = (self.chain.windows(), self.last_seen(sealed)?);
-        let is_exact = match seen {
+        let needs_no_base = match seen {
             Some(seen) => {
+                // Another machine's clock cannot date a commit inside a short pause.
+                let is_short = |doubt| matches!(doubt, Doubt::Paused(pause) if !pause.is_long());
                 windows.iter().any(|(from, to)| (from.index..=to.index).contains(&seen))
-                    && !matches!(self.doubt(seen)?, Some(Doubt::Shortfall(_)))
+                    && self.doubt(seen)?.is_none_or(is_short)
             }
             None => false,
         };
         let bases = || self.chain.bases.iter().map(|base| base.point);
-        let by_base = bases().filter(|base| !is_exact && base.millis <= self.millis).map(|base| base.index);
+        let by_base =
+            bases().filter(|base| !needs_no_base && base.millis <= self.millis).map(|base| base.index);
         // A base may lead past a missing segment, to further entries that were seen by then.
         let index =
             self.last_seen(by_base.max().max(seen))?.filter(|index| bases().any(|base| base.index <= *index));
@@ -209,7 +214,7 @@ impl Search<'_> {
             let is_known =
                 self.chain.points().any(|point| point.index == index && point.millis >= self.millis);
             return Ok(
-                (!is_known).then(|| Doubt::Shortfall(self.chain.obstacle(index, Target::Time(self.millis))))
+                (!is_known).then(|| Doubt::Unreached(self.chain.obstacle(index, Target::Time(self.millis))))
             );
         };
         // A base and an empty segment show that there was no later commit at their time.
@@ -217,12 +222,6 @@ impl Search<'_> {
         let idle = self.chain.bases.iter().map(|base| base.point).chain(empty);
         let idle = idle.filter(|point| point.index == index && point.millis < seen);
         let unseen = Unseen { from: idle.map(|point| point.millis).fold(absent, i64::max), to: seen };
-        Ok(match self.millis - unseen.from {
-            ..=PRECISION_MILLIS => None,
-            _ if unseen.is_pause() => {
-                Some(Doubt::Shortfall(format!("{unseen}, so only a revision can select one of them")))
-            }
-            _ => Some(Doubt::Brief(unseen)),
-        })
+        Ok((self.millis - unseen.from > PRECISION_MILLIS).then_some(Doubt::Paused(unseen)))
     }
 }

@@ -63,8 +63,7 @@ fn located(sightings: &[Sighting], bases: &[(u64, i64)], times: &[i64]) -> Strin
     let chain = &files.catalog().histories[0].chains[0];
     let result = |seconds: &i64| match chain.locate(seconds * 1000, &files.sightings) {
         Located::At { index, doubt: None } => index.to_string(),
-        Located::At { index, doubt: Some(Doubt::Brief(_)) } => format!("{index}~"),
-        Located::At { index, doubt: Some(Doubt::Shortfall(_)) } => format!("{index}?"),
+        Located::At { index, doubt: Some(_) } => format!("{index}?"),
         other @ (Located::Unread(_) | Located::TooEarly | Located::Contradictory) => format!("{other:?}"),
     };
     Vec::from_iter(times.iter().map(result)).join(" ")
@@ -86,14 +85,29 @@ fn a_later_base_proves_an_idle_time_and_dates_an_outage() {
 }
 
 #[test]
-fn a_time_in_any_pause_is_refused_or_warned_of_unless_an_empty_segment_shows_it_idle() {
+fn a_time_in_any_pause_is_refused_unless_an_empty_segment_shows_it_idle() {
     let times = [100, 101, 107];
     assert_eq!(located(&[seen(1, 2, 100, 108)], &[(1, 100)], &times), "1 1? 1?");
-    assert_eq!(located(&[seen(1, 2, 100, 102)], &[(1, 100)], &times), "1 1~ 2?");
+    assert_eq!(located(&[seen(1, 2, 100, 102)], &[(1, 100)], &times), "1 1? 2?");
     assert_eq!(
         located(&[seen(1, 1, 0, 100), seen(1, 1, 0, 107), seen(1, 2, 100, 120)], &[(1, 100)], &times),
         "1 1 1"
     );
+}
+
+#[test]
+fn a_time_is_refused_as_soon_as_commits_of_more_than_the_last_tenth_of_a_second_may_be_missing() {
+    let mut files = Files::default();
+    files.base(1, 1, 1);
+    let sighting = Sighting { seen_millis: 5_150, ..seen(1, 2, 5, 0) };
+    files.segment_at(1, 1, Point { millis: 5_150, ..point(1, 2) }, vec![sighting]);
+    let chain = &files.catalog().histories[0].chains[0];
+    let pause = Some(Doubt::Paused(Unseen { from: 5_000, to: 5_150 }));
+    for (millis, index, doubt) in
+        [(5_100, 1, None), (5_101, 1, pause.clone()), (5_149, 1, pause), (5_150, 2, None)]
+    {
+        assert_eq!(chain.locate(millis, &files.sightings), Located::At { index, doubt }, "{millis}");
+    }
 }
 
 #[test]

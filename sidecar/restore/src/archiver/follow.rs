@@ -7,7 +7,7 @@ use outrigger_backup::catalog::Catalog;
 use outrigger_backup::succession::Writer;
 use outrigger_proto::v1::ReadLogRequest;
 use outrigger_text::error_chain;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::progress::Part;
 use super::{Archiver, RETRY, TICK};
@@ -123,6 +123,7 @@ impl Archiver<'_> {
             while self.progress.borrow().is_full() {
                 sleep(TICK).await;
             }
+            let next_read = Instant::now() + TICK;
             let (after, sent) = (self.progress.borrow().cursor().filter(|_| !skips_gap), now_millis());
             let response = connection.read_log(ReadLogRequest { cluster_id, after, is_behind }).await?;
             let (is_confirmed, has_more) = (response.confirmed, response.revision == 0);
@@ -156,7 +157,7 @@ impl Archiver<'_> {
             }
             self.set_problem(Part::Reading, None);
             if !has_more && !is_behind {
-                sleep(TICK).await;
+                sleep_until(next_read).await;
             }
             is_behind = has_more;
         }

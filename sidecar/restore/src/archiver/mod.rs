@@ -34,7 +34,7 @@ use super::{Pending, now_millis};
 /// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver";
 
-/// The pause between two reads. With the time of a read, it stays below the 0.1 s to which commits are dated.
+/// From the start of one read to that of the next. With the time of a read, it stays below the 0.1 s to which commits are dated.
 const TICK: Duration = Duration::from_millis(80);
 const RETRY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
