@@ -60,16 +60,14 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
         say("Following the recovery that was requested earlier.");
         return follow::follow(reader, attempt, false).await;
     }
-    let choice = how.exclusions.choice(recovery::standing_choice(&cluster));
-    if let Some(problem) = choice.problem() {
-        return Err(Refusal::Exclusions(problem).into());
-    }
+    let choice = how.exclusions.checked_choice(&cluster.spec, recovery::standing_choice(&cluster));
     let (mut request, proposal) = propose(reader, &cluster, &how).await?;
     say(&proposal.losses.join("\n"));
     if proposal.cancels {
         say("All pods stop and start again, including the application.");
         request.cancel = true;
     } else {
+        let choice = choice.map_err(Refusal::Exclusions)?;
         say(&consequences(&cluster, &choice, &proposal.lost));
         request.lost = proposal.lost.into_iter().collect();
         // An older operator refuses a request with this field.

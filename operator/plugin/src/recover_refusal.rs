@@ -53,7 +53,7 @@ pub enum Refusal {
         /// What to run.
         remedy: String,
     },
-    /// The keys to exclude are invalid.
+    /// The keys to exclude are invalid, or nobody has chosen them.
     #[error("{0}")]
     Exclusions(String),
     /// The backup cannot be used.

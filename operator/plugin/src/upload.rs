@@ -62,6 +62,8 @@ async fn store_exclusions(
     cluster: &RaftCluster,
     how: &Upload,
 ) -> Result<(), PluginError> {
+    let checked = how.exclusions.checked_choice(&cluster.spec, cluster.spec.on_restore.as_ref());
+    checked.map_err(|problem| PluginError::UploadExclusions(ExclusionConflict::Invalid(problem)))?;
     let change = how.exclusions.spec_change(cluster.spec.on_restore.as_ref());
     let Some(choice) = change.map_err(PluginError::UploadExclusions)? else {
         if let Some(risk) =

@@ -1,4 +1,4 @@
-//! The command-line flags that exclude keys from a restore or a recovery, and the warning for users who have not chosen.
+//! The command-line flags that exclude keys from a restore or a recovery, and the refusal or warning for users who have not chosen.
 
 use outrigger_proto::restore::prefix_problem;
 
@@ -34,7 +34,7 @@ pub enum ExclusionConflict {
     /// The API server has dropped the field.
     #[error("the installed RaftCluster CRD has no spec.onRestore: upgrade the operator and its CRDs")]
     OldCrd,
-    /// See [`OnRestore::problem`].
+    /// See [`OnRestore::problem`] and [`missing_choice`].
     #[error("{0}")]
     Invalid(String),
 }
@@ -54,6 +54,21 @@ impl ExclusionArgs {
         exclusions.leased_keys |= self.exclude_leased_keys;
         exclusions.prefixes.extend(self.exclude_prefix.iter().cloned());
         OnRestore::from(&exclusions)
+    }
+
+    /// The effective choice for a cluster, whose manifest or running recovery has chosen `standing`.
+    ///
+    /// # Errors
+    /// The choice is invalid, or the cluster needs one and has none.
+    pub fn checked_choice(
+        &self,
+        spec: &RaftClusterSpec,
+        standing: Option<&OnRestore>,
+    ) -> Result<OnRestore, String> {
+        let choice = self.choice(standing);
+        let missing = missing_choice(spec, &choice)
+            .map(|why| format!("{why}. Or pass --exclude-leased-keys, --exclude-prefix or --keep-all-keys"));
+        choice.problem().or(missing).map_or(Ok(choice), Err)
     }
 
     /// The value to store in `spec.onRestore` so that these flags take effect; `None` if the spec needs no change.
@@ -79,6 +94,15 @@ impl ExclusionArgs {
 pub fn stale_lock_risk(spec: &RaftClusterSpec, choice: &OnRestore) -> Option<&'static str> {
     let has_state_outside = !spec.volume_claim_templates.is_empty() || spec.leader_service.is_some();
     (has_state_outside && !choice.is_stated()).then_some(STALE_LOCK_RISK)
+}
+
+/// Why a restore or a recovery with this choice must not start; `None` if the user has chosen, or if the application has no volumes.
+///
+/// No default is safe: keeping a lock can lose the writes on those volumes, and a leased key may be data.
+#[must_use]
+pub fn missing_choice(spec: &RaftClusterSpec, choice: &OnRestore) -> Option<String> {
+    let risk = stale_lock_risk(spec, choice).filter(|_| !spec.volume_claim_templates.is_empty())?;
+    Some(format!("spec.onRestore is required with spec.volumeClaimTemplates, because {risk}"))
 }
 
 fn prefix(text: &str) -> Result<String, String> {
@@ -138,19 +162,25 @@ mod tests {
     }
 
     #[test]
-    fn only_an_application_with_outside_state_and_no_choice_is_warned() {
+    fn without_a_choice_an_application_with_volumes_is_refused_and_one_with_a_leader_service_is_warned() {
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         let volumes = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]});
-        for (spec, choice, is_warned) in [
-            (json!({}), json!({}), false),
-            (json!({"leaderService": {}}), json!({}), true),
-            (volumes.clone(), json!({"excludePrefixes": []}), true),
-            (volumes.clone(), json!({"keepAllKeys": true}), false),
-            (volumes, json!({"excludeLeasedKeys": true}), false),
+        for (spec, choice, is_warned, is_refused) in [
+            (json!({}), json!({}), false, false),
+            (json!({"leaderService": {}}), json!({}), true, false),
+            (volumes.clone(), json!({"excludePrefixes": []}), true, true),
+            (volumes.clone(), json!({"keepAllKeys": true}), false, false),
+            (volumes, json!({"excludeLeasedKeys": true}), false, false),
         ] {
-            let risk =
-                stale_lock_risk(&serde_json::from_value(spec.clone()).unwrap(), &stated(choice.clone()));
-            assert_eq!(risk.is_some(), is_warned, "{spec} {choice}");
+            let (spec, choice) = (serde_json::from_value(spec).unwrap(), stated(choice));
+            assert_eq!(stale_lock_risk(&spec, &choice).is_some(), is_warned, "{choice:?}");
+            let checked = |words| flags(words).unwrap().checked_choice(&spec, Some(&choice));
+            assert_eq!(
+                checked(&[]).is_err_and(|why| why.contains("--keep-all-keys")),
+                is_refused,
+                "{choice:?}"
+            );
+            assert!(checked(&["--keep-all-keys"]).is_ok());
         }
     }
 }

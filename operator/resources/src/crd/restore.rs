@@ -25,7 +25,7 @@ pub struct OnRestore {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     pub exclude_prefixes: Vec<String>,
-    /// Keep all keys, as by default, but without the warning about stale locks.
+    /// Keep all keys, including stale locks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_all_keys: bool,
 }

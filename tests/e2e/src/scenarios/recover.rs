@@ -21,7 +21,8 @@ const ROOT: &str = "--user=root:root-password";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let mut spec = claims::mounting(&["data"]);
-    spec.as_object_mut().context("no spec")?.insert("learners".to_owned(), json!(1));
+    let more = [("learners".to_owned(), json!(1)), ("onRestore".to_owned(), json!({"keepAllKeys": true}))];
+    spec.as_object_mut().context("no spec")?.extend(more);
     let orders = Subject::create(kubectl, NAME, &spec).await?;
     claims::write_names(kubectl, &PODS).await?;
     let writer = Writer::start(orders.service().await?)?;

@@ -106,9 +106,11 @@ async fn without_quorum(world: &World, kubectl: &Kubectl) -> Result<()> {
     seen("recreated with room for one pod: the status names the cluster of the PVCs, and reports QuorumLost");
 
     let survivor = ids(&lost).into_keys().next().context("no member responds")?;
+    let refusal = run_advised(world, &orders, "--lost").await.err().context("it has chosen no keys")?;
+    ensure!(format!("{refusal:#}").contains("--exclude-leased-keys"), "{refusal:#}");
+    orders.patch(&json!({"onRestore": {"excludeLeasedKeys": true}})).await?;
     let output = run_advised(world, &orders, "--lost").await?;
-    ensure!(output.contains("Recovered") && output.contains("--exclude-leased-keys"), "{output}");
-    orders.was_told("StaleLocksRestored").await?;
+    ensure!(output.contains("Recovered"), "{output}");
     kubectl.run(&["delete", "quota", "one-pod"]).await?;
     // The StatefulSet controller retries with a growing delay, and at once after a change.
     kubectl.run(&["annotate", "statefulset", "orders", "outrigger.dev/e2e-retry=1"]).await?;
@@ -121,7 +123,7 @@ async fn without_quorum(world: &World, kubectl: &Kubectl) -> Result<()> {
         ensure_retired(&orders, pod, &old).await?;
     }
     seen(&format!(
-        "the advised `recover --lost` warns about stale locks and starts from {survivor}; the others join later"
+        "the advised `recover --lost` asks which keys to exclude, and starts from {survivor}; the others join later"
     ));
     Ok(())
 }

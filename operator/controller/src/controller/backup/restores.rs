@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, ResourceExt as _};
-use outrigger_resources::backup::{Source, Stored, home, own_folder, source, staged_for};
+use outrigger_resources::backup::{
+    File, Source, Stored, home, missing_choice, own_folder, source, staged_for,
+};
 use outrigger_resources::cluster::build::Settings;
 use outrigger_resources::cluster::build::job::addresses;
 use outrigger_resources::cluster::facts::{Facts, Pod, Restore, Staging};
@@ -69,11 +71,7 @@ pub(crate) async fn wanted(
     };
     let found = match found {
         Ok(found) => found,
-        Err(problem) => {
-            restore.source = "of spec.bootstrap.restoreFrom".to_owned();
-            restore.staging = Staging::Failed(problem);
-            return Ok(Some(restore));
-        }
+        Err(problem) => return Ok(Some(refused(restore, problem))),
     };
     restore.source = staged_for(live, &found.name);
     restore.sha256 = found.stored.as_ref().and_then(|stored| stored.sha256.as_ref()?.parse().ok());
@@ -86,12 +84,28 @@ pub(crate) async fn wanted(
                     has_file: founder.staged.as_ref().is_some_and(|staged| restore.wants(staged)),
                     is_permitted: matches!(founding, Founding::Permitted(_)),
                 };
+                // Only a staged file shows that `startEmptyIfNone` has something to restore. A recovery has chosen before it started.
+                let missing = missing_choice(&live.spec, &live.spec.on_restore.clone().unwrap_or_default());
+                if let Some(problem) =
+                    missing.filter(|_| progress.has_file && !progress.is_permitted && !is_recovery)
+                {
+                    return Ok(Some(refused(restore, problem)));
+                }
                 staging(job, &driver.name, progress)
             }
             None => Staging::ByHand,
         };
     }
     Ok(Some(restore))
+}
+
+/// A restore that no staged file satisfies, so that the plan reports the problem.
+fn refused(restore: Restore, problem: String) -> Restore {
+    Restore {
+        source: "of spec.bootstrap.restoreFrom".to_owned(),
+        staging: Staging::Failed(problem),
+        ..restore
+    }
 }
 
 /// What the next cluster starts from. A recovery ignores `spec.bootstrap`.

@@ -6,10 +6,12 @@ use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_proto::v1::StagePreviousRequest;
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
+use outrigger_resources::backup::missing_choice;
 use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_resources::cluster::plan::RecoveryStep;
 use outrigger_resources::cluster::recovery::{self, Record, Recovery, Stage, Verification};
 use outrigger_resources::cluster::register;
+use outrigger_resources::crd::restore::OnRestore;
 use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 
 use super::execute::Executor;
@@ -29,6 +31,11 @@ pub(crate) async fn observe(
 ) -> Result<Recovery, PassError> {
     let mut found = recovery::read(live, now)?;
     found.retired = objects.voter_claims().filter_map(recovery::retired_on).collect();
+    if found.request.as_ref().is_some_and(|request| !request.cancel && request.exclude.is_none())
+        && let Some(problem) = missing_choice(&live.spec, &OnRestore::default())
+    {
+        found.verification = Verification::Failed(problem);
+    }
     let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
     if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
         found.verification = verification::state(client, live, backup).await?;
