@@ -150,13 +150,11 @@ impl Selector<'_> {
                     continue;
                 }
                 Step::End(end) => {
-                    if cluster_ids
-                        .first()
-                        .is_some_and(|id| catalog.named(id).is_none_or(|it| it.id() != history.id()))
-                    {
-                        self.files.reporter.warn(
-                            "--cluster-ids has no effect without --to-time or --to-revision: for the end of one cluster ID, set --latest to its folder",
-                        );
+                    let is_other = |id: &&String| catalog.named(id).is_none_or(|it| it.id() != history.id());
+                    if let Some(id) = cluster_ids.first().filter(is_other) {
+                        return Err(RestoreError::Usage(format!(
+                            "--cluster-ids={id} needs --to-time or --to-revision: for the end of one cluster ID, set --latest to its folder"
+                        )));
                     }
                     self.end(history, end).await?
                 }

@@ -3,13 +3,12 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
-use std::sync::Once;
 use std::time::Duration;
 
 use outrigger_backup::encryption::{Identities, Recipients};
 use outrigger_backup::name::Home;
 use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store, StoreConfig};
-use outrigger_restore::{Files, OpenStore, Reporter as _, RestoreError};
+use outrigger_restore::{Files, OpenStore, RestoreError};
 use outrigger_settings::parse;
 use outrigger_text::{error_chain, read_text};
 
@@ -33,11 +32,10 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
     let connect_retry = ConnectRetry::within(connect_retry(args, default_retry)?);
     if let Some(folder) = &args.folder {
         if !args.s3_prefix.is_empty() && args.folder_path.is_empty() {
-            // The archiver opens the store again and again.
-            static WARNED: Once = Once::new();
-            WARNED.call_once(|| {
-                Terminal.warn("--s3-prefix (--store-prefix) has no effect on --folder: use --folder-path")
-            });
+            return Err(CliError::Usage(format!(
+                "--s3-prefix (--store-prefix) is {:?}, but does not apply to --folder: use --folder-path",
+                args.s3_prefix
+            )));
         }
         return Ok((Store::folder(folder)?, &args.folder_path));
     }
