@@ -25,6 +25,8 @@ class State:
 class Cluster:
     id: str
     site: str | None
+    # The Kubernetes cluster whose operator would run its backups.
+    kubernetes: str | None
     parent: "Cluster | None"
     # The parent's revision that it started with.
     inherited: int
@@ -62,13 +64,7 @@ class Model:
     store: object
     clusters: list = field(default_factory=list)
     production: Cluster | None = None
-    # A drill at production's site looks like a rollback until production stores its next file.
-    impostor: Cluster | None = None
     outcomes: collections.Counter = field(default_factory=collections.Counter)
-
-    @property
-    def current(self):
-        return self.impostor or self.production
 
     def is_contested(self):
         return any(cluster.is_rival for cluster in self.clusters)
@@ -89,7 +85,7 @@ class Model:
         return restored.revision < released.states[0].revision
 
     def check_latest(self, *flags):
-        done, cluster = self.restore("latest", *flags), self.current
+        done, cluster = self.restore("latest", *flags), self.production
         if done.returncode:
             assert self.is_contested() or cluster.has_lost_files or cluster.lacks_base(self.store), done.stderr
             return self.follow_advice(done, flags, self.check_latest)
@@ -99,7 +95,7 @@ class Model:
         assert done.revision >= max(cluster.stored, self.store.named_revision(cluster.id)), "stored commits are missing"
 
     def check_revision(self, revision, *flags):
-        done, cluster = self.restore("revision", f"--to-revision={revision}", *flags), self.current
+        done, cluster = self.restore("revision", f"--to-revision={revision}", *flags), self.production
         if done.returncode:
             is_promised = cluster.first_base and cluster.first_base.revision <= revision <= self.store.named_revision(cluster.id, ("log",))
             assert self.is_contested() or cluster.has_lost_files or not is_promised, done.stderr
@@ -124,7 +120,7 @@ class Model:
 
     def follow_advice(self, refused, flags, again_in):
         """Does what a refusal suggests. That must never return data that a restore has discarded."""
-        advice, cluster = refused.stderr.splitlines()[-1], self.current
+        advice, cluster = refused.stderr.splitlines()[-1], self.production
         if "set --latest" in advice and f"{NAME}/{cluster.id} (" in advice:
             again_in(f"--latest={NAME}/{cluster.id}")
         elif "--allow-partial" in advice:

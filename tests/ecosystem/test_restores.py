@@ -34,7 +34,7 @@ class Life:
         self.count += 1
         return f"{word}{self.count}"
 
-    def bootstrap(self, site, parent=None, revision=None):
+    def bootstrap(self, site, kubernetes, parent=None, revision=None):
         """Starts a cluster, empty or from a revision of `parent`. Returns None if the store does not have that revision."""
         flags = []
         if parent:
@@ -58,13 +58,19 @@ class Life:
             parent.states.append(State(revision, keys, 0, 0))
         assert keys == (parent.at(revision).keys if parent else {})
         first = State(int(header["revision"]), keys, started, started)
-        cluster = Cluster(f"{int(header['cluster_id']):016x}", site, parent, revision or 0, [first], member)
+        cluster = Cluster(f"{int(header['cluster_id']):016x}", site, kubernetes, parent, revision or 0, [first], member)
         self.model.clusters.append(cluster)
-        print("started", cluster.id, "at", site, "from", parent and parent.id, revision, "with revision", first.revision)
+        print("started", cluster.id, "at", site, "in", kubernetes, "from", parent and parent.id, revision, "with revision", first.revision)
         return cluster
 
     def env(self, cluster):
-        return {"OUTRIGGER_MEMBERS": f"{cluster.member.host}:2380"} | ({"OUTRIGGER_SITE": cluster.site} if cluster.site else {})
+        env = {"OUTRIGGER_MEMBERS": f"{cluster.member.host}:2380", "OUTRIGGER_SITE": cluster.site, "OUTRIGGER_KUBERNETES_ID": cluster.kubernetes}
+        return {name: value for name, value in env.items() if value}
+
+    def elsewhere(self, cluster):
+        """A site and a Kubernetes cluster from which nothing proves that this cluster is gone. The site may be its own."""
+        site, other = self.draw.choice([cluster.site, cluster.site, self.unique("site"), None]), self.unique("kubernetes")
+        return self.draw.choice([(site, None), (site or other, other)])
 
     def write(self, cluster):
         for _ in range(self.draw.randint(1, 4)):
@@ -136,8 +142,6 @@ class Life:
                 assert time.time() - max(files.values()) > RETENTION_DAYS * DAY_SECONDS, f"it has deleted files of {other.id}, which was active"
                 other.has_lost_files = True
                 self.model.outcomes["replaced files deleted"] += 1
-        if cluster is self.model.production and self.model.impostor:
-            self.model.impostor.is_rival, self.model.impostor = True, None
         for folder in re.findall(r"delete (shop/\S+?)\.?(?:\s|$)", done.stderr):
             assert folder == f"{NAME}/{cluster.id}" and "If this cluster is a drill" in done.stderr
         return done
@@ -165,17 +169,20 @@ class Life:
         return parent, self.draw.choice([None, *(state.revision for state in parent.states[-6:])])
 
     def replace(self, how):
-        """Replaces production by a rollback, by a restore at another site, or by an empty cluster."""
+        """Replaces production by a rollback, by a restore elsewhere, or by an empty cluster."""
         self.end_drill()
         old, source = self.model.production, self.any_source()
         self.stop(old)
-        site = self.draw.choice([self.unique("site"), "main" if old.site is None else None]) if how == "move" else old.site
-        new = None if how == "recreate" else self.bootstrap(site, *source) or self.bootstrap(site, old)
-        new = self.model.production = new or self.bootstrap(site)
+        place = self.elsewhere(old) if how == "move" else (old.site, old.kubernetes)
+        new = None if how == "recreate" else self.bootstrap(*place, *source) or self.bootstrap(*place, old)
+        new = self.model.production = new or self.bootstrap(*place)
         self.write(new)
         said = self.save(new).stderr
         old.is_rival = "--take-over" in said
-        assert old.is_rival or (site == old.site and new.parent), "it has replaced production without a warning"
+        is_proven = how == "roll back" and old.kubernetes and new.parent
+        assert old.is_rival or is_proven, "it has replaced production without a proof or a warning"
+        assert not (old.is_rival and is_proven and new.parent is old), "the same RaftCluster needs no take-over"
+        self.model.outcomes["taken over" if old.is_rival else "replaced by proof"] += 1
         if old.is_rival:
             self.check()
             self.save(new, "--take-over")
@@ -186,30 +193,22 @@ class Life:
     def run_drill(self):
         production = self.model.production
         if self.drill is None:
-            site = self.draw.choice([production.site, self.unique("drill"), "main" if production.site is None else None])
-            is_here = site == production.site
-            if is_here:
-                # Its uploads would end the drill's disguise at a moment that the model does not know.
-                self.stop_archiver(production)
-            self.drill = self.bootstrap(site, production)
+            self.drill = self.bootstrap(*self.elsewhere(production), production)
             if self.drill is None:
                 return
-            self.drill.is_drill, self.drill.is_rival = True, not is_here
-            self.model.impostor = self.drill if is_here else None
+            self.drill.is_drill = self.drill.is_rival = True
+            self.model.outcomes["drills at the same site"] += self.drill.site == production.site
         for _ in range(2):
             self.write(self.drill)
             said = self.save(self.drill).stderr
-        assert self.model.impostor or f"delete {NAME}/{self.drill.id}" in said or "such as a drill" in said
-        if self.model.impostor and production.member:
-            self.check()
-            self.save(production)
+        assert f"delete {NAME}/{self.drill.id}" in said
 
     def end_drill(self):
         if self.drill:
             self.stop(self.drill)
             shutil.rmtree(self.store.home / self.drill.id)
             self.model.clusters.remove(self.drill)
-            self.drill, self.model.impostor = None, None
+            self.drill = None
 
     def pass_days(self):
         running = [cluster for cluster in self.model.clusters if cluster.archiver]
@@ -241,9 +240,9 @@ class Life:
     def start(self):
         release = self.draw.choice([None, None, *RELEASED])
         if release is None:
-            self.model.production = self.bootstrap(self.draw.choice(["main", None]))
+            self.model.production = self.bootstrap(*self.draw.choice([(None, None), ("main", None), ("main", "main"), ("eu", "main")]))
             return self.take_base(self.model.production)
-        self.model.production = Cluster(self.store.unpack(release), "main", None, 0, [])
+        self.model.production = Cluster(self.store.unpack(release), "main", self.draw.choice(["main", None]), None, 0, [])
         self.model.clusters.append(self.model.production)
         if self.draw.random() < 0.5:
             self.run_drill()

@@ -98,6 +98,8 @@ impl World {
             ("OUTRIGGER_S3_BUCKET", "backups".to_owned()),
             ("OUTRIGGER_S3_CA_FILE", s3.authority.display().to_string()),
             ("OUTRIGGER_ENCRYPT_TO", KEYS[0].0.to_owned()),
+            // A rollback then needs no take-over.
+            ("OUTRIGGER_KUBERNETES_ID", "k".to_owned()),
         ]);
         fs::write(folder.path().join("keys"), KEYS.map(|(_, private)| private).join("\n"))?;
         let (archiver, states, random) =

@@ -105,6 +105,11 @@ pub enum Refusal {
         "it has no files of the cluster ID {0}: see `outrigger backup list --archive` for those that it has"
     )]
     UnknownCluster(String),
+    /// The cluster ID whose end was asked for has a successor.
+    #[error(
+        "that cluster ID was replaced by {0}, so its end is not the newest data: recover from the key of a backup there (--from-backup), or recreate the RaftCluster with restoreFrom.from.latest. To go back to the replaced data, name a revision"
+    )]
+    Replaced(String),
     /// Without this record, a replaced history may look current.
     #[error(
         "the record {key} cannot be read ({problem}): put it back or take it out of the archive tier, or set --latest (restoreFrom.from.latest) to the folder of your cluster's ID"
@@ -179,10 +184,22 @@ pub fn current(catalog: &Catalog) -> Result<&History, Refusal> {
         [] => Err(ambiguous(catalog, "its cluster IDs have replaced each other", &catalog.histories)),
         several => Err(ambiguous(
             catalog,
-            "it has cluster IDs of which none has replaced the others, as after a drill or an empty recreation",
+            "it has cluster IDs of which none has replaced the others, as after a drill, an empty recreation, or a restore that was not \
+             confirmed with `outrigger backup save --take-over` (on Kubernetes, the annotation outrigger.dev/take-over-backups)",
             several.iter().copied(),
         )),
     }
+}
+
+/// Checks that the end of a cluster ID is not outdated. Unlike [`current`], this accepts a drill beside it.
+///
+/// # Errors
+/// When another history has replaced it, or an unreadable record may say so.
+pub fn check_not_replaced(catalog: &Catalog, cluster: &str) -> Result<(), Refusal> {
+    check(catalog)?;
+    let Some(history) = catalog.history(cluster) else { return Ok(()) };
+    let successor = catalog.histories.iter().rfind(|new| new.replaces(history).is_some());
+    successor.map_or(Ok(()), |new| Err(Refusal::Replaced(new.describe())))
 }
 
 /// The history that a command's number refers to: the first of `clusters`, or else the only one.

@@ -18,6 +18,7 @@ pub struct Record {
     pub(crate) written_millis: i64,
     /// `None` if an older release bootstrapped the cluster.
     pub(crate) ancestry: Option<Ancestry>,
+    /// On Kubernetes, a site that the user has named is followed by `@` and the Kubernetes cluster's fingerprint.
     pub(crate) site: Option<String>,
     pub(crate) replaces: Vec<Replacement>,
     /// The chains that a rollback of all volumes has discarded, with their last entries.
@@ -40,7 +41,7 @@ pub(crate) struct Replacement {
 pub(crate) enum Basis {
     /// The files of an older release suggest it.
     Inferred,
-    /// The successor was restored from the same family of histories, at the same site.
+    /// The successor was restored from the same family of histories, as the same RaftCluster.
     Restored,
     /// A person has confirmed it.
     TakenOver,

@@ -2,7 +2,7 @@
 //!
 //! Log indexes order the files. A file counts as old only if both its name and the store say so.
 //!
-//! A drill at production's site looks like its successor. So the files of another cluster ID never leave by a count alone, but only once
+//! A take-over may be a mistake, and a replaced cluster may return from its volumes. So the files of another cluster ID never leave by a count alone, but only once
 //! that ID has stored nothing for the whole retention period.
 
 use crate::archive::{Base, Point};

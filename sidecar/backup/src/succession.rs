@@ -1,7 +1,9 @@
 //! Which history has replaced which, and what a writer records about its own (ADR 21).
 //!
-//! A drill and a real disaster recovery both restore production's backup at another site, and the store cannot tell them apart. So such a
-//! cluster replaces nothing until a person says that it takes over.
+//! A drill and a real disaster recovery both restore production's backup, and the store cannot tell them apart. So a cluster replaces another
+//! only if Kubernetes proves that the other is gone, or a person says that it takes over.
+//!
+//! The proof is that a Kubernetes cluster has one RaftCluster of a name, and that all histories of a folder have the same name.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +25,8 @@ pub struct Writer {
     pub ancestry: Option<Ancestry>,
     /// Where the cluster runs, such as a fingerprint of its Kubernetes cluster.
     pub site: Option<String>,
+    /// The fingerprint of the Kubernetes cluster in which it is the only RaftCluster of its name. Unlike a site, no manifest copies it.
+    pub kubernetes_id: Option<String>,
     /// A person has confirmed that it replaces the other clusters of its name.
     pub takes_over: bool,
     /// The last committed entry, if a quorum has confirmed it after the catalog was read.
@@ -46,7 +50,7 @@ impl History {
         let holds = |it: &&Replacement| it.basis == Basis::Retired || !other.has_gone_past(it.seen);
         let recorded = self.replacements().filter(|it| it.cluster == other.id()).filter(holds);
         let is_inferred =
-            || self.ancestry().is_none() && !other.is_after(self.id()) && self.seems_to_follow(other);
+            || self.records.is_empty() && !other.is_after(self.id()) && self.seems_to_follow(other);
         recorded.map(|it| it.basis).max().or_else(|| is_inferred().then_some(Basis::Inferred))
     }
 
@@ -55,7 +59,7 @@ impl History {
         self.descends_from(id) || self.replacements().any(|it| it.cluster == id)
     }
 
-    /// Whether times, revisions and marks all say that a history without an ancestry is the successor.
+    /// Whether times, revisions and marks all say that this history is the successor. Releases before 0.3.0 stored nothing else.
     fn seems_to_follow(&self, other: &Self) -> bool {
         let times = |it: &Self| it.extent.millis.clone().or(it.started_millis().map(|at| at..=at));
         let Some((own, theirs)) =
@@ -135,13 +139,14 @@ impl Writer {
             format: FORMAT,
             written_millis: now_millis,
             ancestry: self.ancestry.clone(),
-            site: self.site.clone(),
+            site: self.exclusive_site().or_else(|| self.site.clone()),
             replaces: self.replacements(catalog, own),
             discarded_chains: chains.map(|end| (end.chain, end.index)).collect(),
             discarded_backups: backups.map(|backup| relative(&backup.file.key).to_owned()).collect(),
         };
         let is_news = own.records.is_empty()
             || (own.ancestry().is_none() && self.ancestry.is_some())
+            || (self.kubernetes_id.is_some() && !self.shares_exclusive_site(own))
             || !record.replaces.is_empty()
             || !record.discarded_chains.is_empty()
             || !record.discarded_backups.is_empty();
@@ -154,12 +159,16 @@ impl Writer {
         let may_replace = |other: &&History| other.id() != self.cluster && !other.is_after(&self.cluster);
         if let Some(ancestry) = &self.ancestry {
             // Later, another current history may be a newer sibling.
-            let is_first =
-                own.ancestry().is_none() || (own.backups.is_empty() && own.sites().next().is_none());
-            let current =
-                catalog.current().into_iter().filter(|other| self.succeeds(ancestry, catalog, other));
-            let retired = ancestry.retired.iter().filter_map(|id| catalog.history(id));
-            for last in current.chain(retired).filter(|_| is_first).filter(may_replace) {
+            let is_first = own.ancestry().is_none();
+            let is_related =
+                |old: &&History| ancestry.from.iter().any(|id| id == old.id() || old.descends_from(id));
+            let related = catalog.current().into_iter().filter(|it| catalog.line(it).iter().any(is_related));
+            // A copy of the PVCs in another Kubernetes cluster names production's ID too, and a recovery there does not stop production.
+            let is_gone = |other: &&History| self.shares_exclusive_site(other);
+            let retired =
+                Vec::from_iter(ancestry.retired.iter().filter_map(|id| catalog.history(id)).filter(is_gone));
+            let gone = related.filter(is_gone).chain(retired.iter().copied());
+            for last in gone.filter(|_| is_first).filter(may_replace) {
                 // Naming them all keeps them replaced when the folder of `last` is deleted.
                 for old in catalog.line(last).into_iter().filter(may_replace) {
                     let is_direct = old.id() == last.id() || ancestry.from.iter().any(|id| id == old.id());
@@ -167,7 +176,7 @@ impl Writer {
                     found.insert(old.id(), basis.unwrap_or(Basis::Inferred));
                 }
             }
-            found.extend(ancestry.retired.iter().map(|id| (id.as_str(), Basis::Retired)));
+            found.extend(retired.iter().map(|old| (old.id(), Basis::Retired)));
             found.retain(|id, _| own.replacements().all(|known| known.cluster != *id));
         }
         for other in catalog.histories.iter().filter(|_| self.takes_over).filter(may_replace) {
@@ -197,22 +206,21 @@ impl Writer {
             .then(|| Replacement { seen: Seen { index: *index, ..known.seen }, ..known.clone() })
     }
 
-    /// Whether the other history has data of the same origin, and ran at the writer's site.
-    fn succeeds(&self, ancestry: &Ancestry, catalog: &Catalog, other: &History) -> bool {
-        let is_related =
-            |old: &&History| ancestry.from.iter().any(|id| id == old.id() || old.descends_from(id));
-        let is_here = match (&self.site, other.sites().next()) {
-            (None, None) => true,
-            (Some(_), Some(_)) => self.shares_site(other),
-            // An archiver needs no site, so the other's is unknown until its first backup.
-            (Some(_), None) => other.marks().next().is_none(),
-            (None, Some(_)) => false,
-        };
-        is_here && catalog.line(other).iter().any(is_related)
+    /// The site at which no other cluster of this name can be running. A site that the user has named is qualified by the Kubernetes cluster.
+    fn exclusive_site(&self) -> Option<String> {
+        let id = self.kubernetes_id.as_ref()?;
+        let named = self.site.as_ref().filter(|site| *site != id);
+        Some(named.map_or_else(|| id.clone(), |site| format!("{site}@{id}")))
+    }
+
+    /// Whether the history has run at the writer's exclusive site. If it is another cluster's, that cluster is gone.
+    fn shares_exclusive_site(&self, history: &History) -> bool {
+        self.exclusive_site().is_some_and(|own| history.sites().any(|site| site == own))
     }
 
     fn shares_site(&self, other: &History) -> bool {
-        other.sites().any(|site| Some(site) == self.site.as_deref())
+        // A named site is the same with and without its Kubernetes cluster.
+        other.sites().any(|site| site.split('@').next() == self.site.as_deref())
     }
 
     fn rivals<'a>(&self, catalog: &'a Catalog) -> Vec<&'a History> {
@@ -254,32 +262,22 @@ impl Writer {
         if is_restored && started_empty && original.is_none() {
             rivals.retain(|other| !other.records.is_empty());
         }
-        if !rivals.is_empty() {
-            let folders =
-                Vec::from_iter(rivals.iter().take(MAX_NAMED).map(|other| other.folder.as_str())).join(", ");
-            let cause = match original {
-                Some(_) => format!(
-                    "this backup is unconfirmed, because {folders} has backups from another site (Kubernetes cluster)"
-                ),
-                None => format!("another cluster with this name has backups in {folders}"),
-            };
-            return Some(format!(
-                "{cause}, so a restore of the latest backup in {home} is refused unless it names a cluster ID's folder. If this cluster is a \
-                 drill, back up to another prefix (--s3-prefix or --folder-path) and delete {}. If it replaces the other, take a backup with --take-over; on Kubernetes, \
-                 annotate the RaftCluster with outrigger.dev/take-over-backups={id} and take a backup",
-                own.folder
-            ));
+        if rivals.is_empty() {
+            return None;
         }
-        // An older release may have recreated this cluster empty.
-        let is_doubtful = self.ancestry.is_none() && !is_restored;
-        let earlier = catalog
-            .histories
-            .iter()
-            .rfind(|old| is_doubtful && own.replaces(old) == Some(Basis::Inferred))?;
+        let folders =
+            Vec::from_iter(rivals.iter().take(MAX_NAMED).map(|other| other.folder.as_str())).join(", ");
+        let cause = match original {
+            Some(_) => format!(
+                "this backup is unconfirmed, because {folders} has backups from another site (Kubernetes cluster)"
+            ),
+            None => format!("another cluster with this name has backups in {folders}"),
+        };
         Some(format!(
-            "another cluster with this name has backups in {}, and the latest backup in {home} is now this cluster's: to recover that data, \
-             restore the latest backup in that folder; otherwise move it out of {home}",
-            earlier.folder
+            "{cause}, so a restore of the latest backup in {home} is refused unless it names a cluster ID's folder. If this cluster is a \
+             drill, back up to another prefix (--s3-prefix or --folder-path) and delete {}. If it replaces the other, take a backup with \
+             --take-over; on Kubernetes, annotate the RaftCluster with outrigger.dev/take-over-backups={id} and take a backup",
+            own.folder
         ))
     }
 

@@ -27,6 +27,8 @@ pub struct SaveOptions<'a> {
     pub attempt: &'a str,
     /// Where the cluster runs.
     pub site: Option<&'a str>,
+    /// The Kubernetes cluster in which it is the only RaftCluster of its name.
+    pub kubernetes_id: Option<&'a str>,
     /// The keys that the files are encrypted to, if any.
     pub recipients: &'a Recipients,
     /// The directory for temporary files.
@@ -69,6 +71,8 @@ pub struct ArchiveOptions<'a> {
     pub store: &'a dyn OpenStore,
     /// Where the cluster runs.
     pub site: Option<&'a str>,
+    /// The Kubernetes cluster in which it is the only RaftCluster of its name.
+    pub kubernetes_id: Option<&'a str>,
     /// The cluster's folder in the store.
     pub home: Home,
     /// The admin ports of the members.
@@ -99,6 +103,8 @@ pub struct RestorePoint<'a> {
     pub allow_partial: bool,
     /// The cluster IDs that the target belongs to; empty for the current one.
     pub cluster_ids: &'a [String],
+    /// Whether the folder is that of one cluster ID, which no other may have replaced.
+    pub requires_current: bool,
 }
 
 impl RestorePoint<'_> {

@@ -16,11 +16,12 @@ use super::files::{file_error, unusable};
 use super::now_millis;
 
 /// What a member's status says about its cluster.
-pub(super) fn writer(status: &StatusResponse, site: Option<&str>) -> Writer {
+pub(super) fn writer(status: &StatusResponse, site: Option<&str>, kubernetes_id: Option<&str>) -> Writer {
     let cluster = cluster_id(status.cluster_id);
     let ancestry =
         serde_json::from_slice::<Ancestry>(&status.ancestry).ok().filter(|it| it.cluster == cluster);
-    Writer { cluster, ancestry, site: site.map(str::to_owned), ..Writer::default() }
+    let (site, kubernetes_id) = (site.map(str::to_owned), kubernetes_id.map(str::to_owned));
+    Writer { cluster, ancestry, site, kubernetes_id, ..Writer::default() }
 }
 
 /// Stores what the writer knows and the catalog of its cluster's name lacks, and adds it to the catalog.

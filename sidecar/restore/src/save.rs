@@ -42,8 +42,8 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     let taken = now_millis() / 1000;
     let (member, found) = take(connector, args, &file.0).await?;
     let (cluster_id, confirmed_index) = (member.status.cluster_id, found.index.filter(|_| !args.stale));
-    let writer =
-        Writer { takes_over: args.take_over, confirmed_index, ..record::writer(&member.status, site) };
+    let writer = record::writer(&member.status, site, args.kubernetes_id);
+    let writer = Writer { takes_over: args.take_over, confirmed_index, ..writer };
     let archive = Archive { store, folder: home.cluster_folder(cluster_id) };
     let plaintext = check_encryption(args, &archive, catalog.history(&writer.cluster)).await?;
     let stored = async {

@@ -93,6 +93,9 @@ pub(super) async fn select(
     if let Some(number) = wanted.point.before_command {
         return command::before(files, catalog, wanted.point.cluster_ids, number).await;
     }
+    if let Some((home, id)) = catalog.folder.rsplit_once('/').filter(|_| wanted.point.requires_current) {
+        check_not_replaced(&files.catalog(home).await?, id).map_err(|why| refused(&catalog.folder, &why))?;
+    }
     let mut relistings = 0;
     let (Reached { state, shortfall }, mut choice) = loop {
         let attempt = Selector { files, wanted, inspected: None }.follow_plan(catalog).await;
@@ -131,6 +134,7 @@ pub(super) fn refused(folder: &str, refusal: &Refusal) -> RestoreError {
         | Refusal::Unarchived(_)
         | Refusal::TooEarly(..)
         | Refusal::Clock(_)
+        | Refusal::Replaced(_)
         | Refusal::UnknownCluster(_)
         | Refusal::Unordered { .. } => unusable(folder, refusal),
     }

@@ -90,10 +90,12 @@ async fn record_first(release: Release, folder: &Path, expected: &mut StoreConte
     Ok(id)
 }
 
-/// The operator's Jobs name a site, which becomes part of the file names.
+/// The operator's Jobs name their Kubernetes cluster, and a site, which becomes part of the file names.
 fn backups_of(cluster: &Cluster, folder: &Path) -> Result<Backups> {
     let mut backups = Backups::of(cluster, folder)?;
-    backups.variables.insert("OUTRIGGER_SITE", "main".to_owned());
+    backups
+        .variables
+        .extend(["OUTRIGGER_SITE", "OUTRIGGER_KUBERNETES_ID"].map(|name| (name, "main".to_owned())));
     Ok(backups)
 }
 

@@ -31,6 +31,14 @@ async fn restored(folder: &Path, name: &str) -> Result<(Cluster, Backups)> {
     Ok((cluster, backups))
 }
 
+/// Adds what the operator tells its Jobs.
+fn on_kubernetes(mut backups: Backups) -> Backups {
+    backups
+        .variables
+        .extend(["OUTRIGGER_SITE", "OUTRIGGER_KUBERNETES_ID"].map(|name| (name, "k".to_owned())));
+    backups
+}
+
 async fn id(cluster: &Cluster) -> Result<String> {
     Ok(format!("{:016x}", cluster.leader_status().await?.cluster_id))
 }
@@ -38,16 +46,19 @@ async fn id(cluster: &Cluster) -> Result<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn latest_never_returns_what_a_rollback_has_discarded() -> Result<()> {
     let (folder, first, backups) = start(1).await?;
+    let backups = on_kubernetes(backups);
     let archiver = backups.archiver()?;
     backups.base().await?;
     for key in ["good", "bad", "worse"] {
         put(&first, key).await?;
     }
     caught_up(&first).await?;
+    let older = id(&first).await?;
     drop((archiver, first));
     restores(&backups, "--to-revision=2", 1).await?;
 
     let (second, backups) = restored(folder.path(), "second").await?;
+    let backups = on_kubernetes(backups);
     let (_archiver, newer) = (backups.archiver()?, id(&second).await?);
     reported(&second, |report| report.needs_base).await?;
     for command in READERS {
@@ -64,6 +75,10 @@ async fn latest_never_returns_what_a_rollback_has_discarded() -> Result<()> {
     ensure!(fetched["keys"] == 2 && fetched["choice"].to_string().contains("it has replaced"), "{fetched}");
     restores(&backups, &format!("--to-revision=4 --cluster-ids={newer}"), 3).await?;
     ensure!(backups.json("snapshot status out.db").await?["metadata"] == 0);
+    backups.refuses(&format!("{FETCH} --cluster-ids={older}"), "set --latest to its folder").await?;
+    let end_of = |id| format!("backup fetch --latest=shop/orders/{id} --require-current out.db");
+    backups.refuses(&end_of(&older), &format!("replaced by shop/orders/{newer}")).await?;
+    backups.run(&end_of(&newer)).await?;
 
     let member = format!("--member={} --member-id=1", second.member(0)?.peer());
     let again =
@@ -82,7 +97,8 @@ async fn a_drill_and_an_empty_recreation_are_ambiguous_until_a_person_decides() 
     backups.run("backup save --label=a").await?;
     restores(&backups, "", 1).await?;
     let (drill, of_drill) = restored(folder.path(), "drill").await?;
-    of_drill.run("backup save --label=a").await?;
+    ensure!(of_drill.json("backup save --label=a").await?["warnings"].to_string().contains("--take-over"));
+    backups.refuses(FETCH, "--take-over").await?;
     put(&production, "b").await?;
     let drill = id(&drill).await?;
     ensure!(backups.json("backup save --label=b").await?["warnings"].to_string().contains(&drill));

@@ -106,8 +106,8 @@ impl World {
             let parent = self.clusters[parent].writer.ancestry.clone().unwrap();
             (ancestry.from, ancestry.index) = ([vec![parent.cluster], parent.from].concat(), index);
         }
-        let writer =
-            Writer { cluster: ancestry.cluster.clone(), ancestry: Some(ancestry), site, ..Writer::default() };
+        let (cluster, kubernetes_id) = (ancestry.cluster.clone(), Some("first".to_owned()));
+        let writer = Writer { cluster, ancestry: Some(ancestry), site, kubernetes_id, ..Writer::default() };
         let first_revision = source.map_or(1, |_| self.now * 1000);
         self.clusters.push(Cluster {
             writer,
@@ -258,23 +258,17 @@ impl World {
 
     fn start_drill(&mut self) {
         let Some(source) = self.any_point() else { return };
-        let is_here = self.random.random_bool(0.3);
-        let site = if is_here {
-            self.clusters[self.production].writer.site.clone()
-        } else {
-            Some(self.now.to_string())
-        };
+        let production = self.clusters[self.production].writer.clone();
+        let site = if self.random.random_bool(0.5) { production.site } else { Some(self.now.to_string()) };
         let id = self.found(Some(source), site);
         let drill = &mut self.clusters[id];
-        (drill.is_drill, drill.is_unresolved, drill.is_protected) = (true, true, !is_here);
+        (drill.is_drill, drill.is_unresolved, drill.is_protected) = (true, true, true);
+        drill.writer.kubernetes_id = self.random.random_bool(0.7).then(|| self.now.to_string());
+        // A recovery of PVCs that were copied from production retires production's ID.
+        let retired = self.random.random_bool(0.3).then_some(production.cluster);
+        drill.writer.ancestry.as_mut().unwrap().retired.extend(retired);
         self.start_archiver(id, false);
-        if is_here {
-            // Only this tells it from a rollback.
-            self.write(self.production, 1);
-            self.save(self.production, false, 3);
-        } else {
-            self.drill = Some(id);
-        }
+        self.drill = Some(id);
     }
 
     fn step(&mut self) {

@@ -1,6 +1,7 @@
 //! A store in memory, and the plans for stores that the model does not produce: those of older releases, and damaged ones.
 
 mod edges;
+mod replacements;
 
 use std::collections::BTreeMap;
 
@@ -123,11 +124,15 @@ pub(crate) fn number(history: &History) -> u64 {
     u64::from_str_radix(history.id(), 16).unwrap()
 }
 
-/// A cluster at the site `a` that has the first five entries of its parent.
+/// A RaftCluster in the Kubernetes cluster `a` that has the first five entries of its parent.
 fn writer(cluster: u64, from: &[u64]) -> Writer {
     let (cluster, from) = (cluster_id(cluster), from.iter().copied().map(cluster_id).collect());
     let ancestry = Some(Ancestry { cluster: cluster.clone(), from, index: 5, ..Ancestry::default() });
-    Writer { cluster, ancestry, site: Some("a".to_owned()), ..Writer::default() }
+    at(Some("a"), Some("a"), Writer { cluster, ancestry, ..Writer::default() })
+}
+
+fn at(site: Option<&str>, kubernetes_id: Option<&str>, writer: Writer) -> Writer {
+    Writer { site: site.map(str::to_owned), kubernetes_id: kubernetes_id.map(str::to_owned), ..writer }
 }
 
 /// The last known entry, and the cluster and the reach of each source.
@@ -269,57 +274,13 @@ fn retention_does_not_act_on_an_inferred_replacement() {
 }
 
 #[test]
-fn an_archiver_without_a_site_leaves_the_decision_to_the_first_backup() {
-    let mut files = Files::default();
-    files.record(&writer(1, &[]), 0);
-    files.record(&Writer { site: None, ..writer(2, &[1]) }, 0);
-    assert_eq!(files.chosen(None, &[]), None);
-    files.record(&writer(2, &[1]), 0);
-    assert_eq!(files.chosen(None, &[]), Some(2));
-}
-
-#[test]
-fn a_cluster_without_a_site_and_one_with_a_site_do_not_replace_each_other() {
-    for (first, second, expected) in [(None, None, Some(2)), (None, Some("b"), None), (Some("a"), None, None)]
-    {
-        let mut files = Files::default();
-        for (cluster, from, site) in [(1, &[][..], first), (2, &[1], second)] {
-            files.record(&Writer { site: site.map(str::to_owned), ..writer(cluster, from) }, 0);
-            files.backup(
-                cluster,
-                cluster as i64,
-                Some(5),
-                site.map(|site| Mark { site, is_confirmed: true }),
-            );
-        }
-        assert_eq!(files.chosen(None, &[]), expected, "{first:?} {second:?}");
-    }
-}
-
-#[test]
-fn without_an_ancestry_no_successor_is_inferred_across_sites() {
-    for (first, second, expected) in [(None, None, Some(2)), (None, Some("b"), None), (Some("a"), None, None)]
-    {
-        for has_ancestry in [false, true] {
-            let mut files = Files::default();
-            let mark = |site: Option<&'static str>| site.map(|site| Mark { site, is_confirmed: true });
-            files.backup(1, 1, Some(5), mark(first));
-            let own = Writer { site: second.map(str::to_owned), ..writer(2, &[1]) };
-            files.record(&Writer { ancestry: own.ancestry.clone().filter(|_| has_ancestry), ..own }, 2_000);
-            files.backup(2, 2, Some(9), mark(second));
-            assert_eq!(files.chosen(None, &[]), expected, "{first:?} {second:?} {has_ancestry}");
-        }
-    }
-}
-
-#[test]
 fn a_revision_that_the_current_cluster_may_have_had_is_never_taken_from_another() {
     let mut files = Files::default();
-    let at = |index: u64| Point { revision: index as i64, ..point(1, index) };
+    let entry = |index: u64| Point { revision: index as i64, ..point(1, index) };
     for (cluster, first, last) in [(1, 2, 21), (2, 11, 15)] {
         files.record(&Writer { takes_over: true, ..writer(cluster, &[]) }, 0);
-        files.base_at(cluster, at(first));
-        files.segment_at(cluster, first, at(last), Vec::new());
+        files.base_at(cluster, entry(first));
+        files.segment_at(cluster, first, entry(last), Vec::new());
     }
     let chosen =
         |clusters| [5, 12, 18].map(|revision| files.chosen(Some(Target::Revision(revision)), clusters));

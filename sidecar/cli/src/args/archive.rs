@@ -33,6 +33,9 @@ pub(crate) struct ArchiveArgs {
     /// Where the cluster runs, as for `outrigger backup save`
     #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
     pub(crate) site: Option<String>,
+    /// Set by the operator, as for `outrigger backup save`
+    #[arg(long, value_name = "ID", env = "OUTRIGGER_KUBERNETES_ID", value_parser = outrigger_backup::name::site)]
+    pub(crate) kubernetes_id: Option<String>,
     #[command(flatten)]
     pub(crate) encrypt: EncryptArgs,
 }
@@ -76,6 +79,9 @@ pub(crate) struct PointArgs {
     /// The cluster IDs that the time or revision belongs to, instead of the current one, in hexadecimal or decimal; for a command, only the first
     #[arg(long, value_name = "HEX,…", env = "OUTRIGGER_CLUSTER_IDS", value_delimiter = ',')]
     pub(crate) cluster_ids: Vec<String>,
+    /// With the folder of a cluster ID in --latest: fail if another cluster ID has replaced it
+    #[arg(long, env = "OUTRIGGER_REQUIRE_CURRENT")]
+    pub(crate) require_current: bool,
 }
 
 impl PointArgs {
@@ -85,6 +91,7 @@ impl PointArgs {
             before_command: self.before_command,
             allow_partial: self.allow_partial,
             cluster_ids: &self.cluster_ids,
+            requires_current: self.require_current,
         }
     }
 }

@@ -82,11 +82,14 @@ pub(crate) struct SaveArgs {
     /// The cluster was restored from a backup: do not warn about the files that older releases stored for earlier clusters with its name
     #[arg(long, env = "OUTRIGGER_RESTORED")]
     pub(crate) restored: bool,
-    /// Where the cluster runs, used in the file name. A cluster replaces one at another site only with --take-over. Until then its backups are
-    /// marked as unconfirmed, and --latest is ambiguous
+    /// Where the cluster runs, used in the file name. Beside the files of another site, backups are marked as unconfirmed until --take-over
     #[arg(long, value_name = "NAME", env = "OUTRIGGER_SITE", value_parser = outrigger_backup::name::site)]
     pub(crate) site: Option<String>,
-    /// Confirm that this cluster replaces the other clusters of its name, also those at other sites
+    /// Set by the operator: the Kubernetes cluster in which this is the only RaftCluster of its name. A restored cluster replaces its
+    /// predecessor there without --take-over
+    #[arg(long, value_name = "ID", env = "OUTRIGGER_KUBERNETES_ID", value_parser = outrigger_backup::name::site)]
+    pub(crate) kubernetes_id: Option<String>,
+    /// Confirm that this cluster replaces the other clusters of its name. Use it once after a restore: until then, --latest is ambiguous
     #[arg(long, env = "OUTRIGGER_TAKE_OVER")]
     pub(crate) take_over: bool,
     /// With --keep-last or --keep-days: also delete the scheduled backups of a replaced cluster ID that has stored nothing for --keep-days, or else

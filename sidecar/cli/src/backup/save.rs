@@ -62,6 +62,7 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
         label: &args.label,
         attempt: &attempt,
         site: args.site.as_deref(),
+        kubernetes_id: args.kubernetes_id.as_deref(),
         recipients: &recipients,
         work_dir: &args.work_dir,
         connect_retry: store::connect_retry(&args.store, JOB_CONNECT_RETRY)?,
@@ -91,6 +92,7 @@ pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result
     let options = ArchiveOptions {
         store: &args.store,
         site: args.site.as_deref(),
+        kubernetes_id: args.kubernetes_id.as_deref(),
         members: addresses(&args.members)?,
         home: Home::new(prefix, &args.name)?,
         recipients: store::recipients(&args.encrypt)?,

@@ -92,7 +92,8 @@ impl Archiver<'_> {
         let confirmed_index =
             end.await.ok().filter(|end| end.confirmed).and_then(|end| Some(end.last?.index));
         let previous = self.progress.borrow().previous.clone();
-        let writer = Writer { confirmed_index, previous, ..record::writer(&member.status, self.site) };
+        let writer = record::writer(&member.status, self.site, self.kubernetes_id);
+        let writer = Writer { confirmed_index, previous, ..writer };
         record::update(&store, &mut catalog, &writer, self.work_dir).await?;
         let archive = Archive { store: &store, folder: self.home.cluster_folder(cluster_id) };
         let bases = archive.bases().await?;

@@ -48,6 +48,7 @@ struct Archiver<'a> {
     opener: &'a dyn OpenStore,
     store: RefCell<Rc<Store>>,
     site: Option<&'a str>,
+    kubernetes_id: Option<&'a str>,
     home: Home,
     encoder: RefCell<Encoder>,
     work_dir: &'a Path,
@@ -69,7 +70,7 @@ async fn run(
     options: ArchiveOptions<'_>,
     stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), RestoreError> {
-    let ArchiveOptions { store, site, home, members, recipients, work_dir } = options;
+    let ArchiveOptions { store, site, kubernetes_id, home, members, recipients, work_dir } = options;
     let spool = Spool::create(work_dir).map_err(file_error(work_dir, "written"))?;
     let progress = Progress::new(now_millis(), recipients.fingerprint().map(str::to_owned));
     let archiver = Archiver {
@@ -78,6 +79,7 @@ async fn run(
         opener: store,
         store: RefCell::new(Rc::new(store.open()?)),
         site,
+        kubernetes_id,
         home,
         encoder: RefCell::new(Encoder::new(recipients)),
         work_dir: &spool.path,

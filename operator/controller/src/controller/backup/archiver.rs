@@ -31,7 +31,8 @@ pub(super) async fn apply(
 ) -> Result<Option<String>, PassError> {
     let Subject { client, settings, live, wanted, report } = subject;
     let (uid, name, namespace) = (live.uid().unwrap_or_default(), name(&wanted.name), &wanted.namespace);
-    let mut archiver = deployment(live, wanted, backup, settings, placement::site(client, live).await?);
+    let kubernetes_id = placement::kubernetes_id(client, live).await?;
+    let mut archiver = deployment(live, wanted, backup, settings, kubernetes_id.as_deref());
     placement::unpin(client, namespace, &backup.to, &mut archiver).await?;
     // Like the backup Jobs, it follows the spec during a pause.
     let mut applier = Applier::new(client, wanted, &uid, written, true);

@@ -4,7 +4,6 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::crd::backup::BackupTarget;
-use outrigger_settings::job::Variable;
 use ring::digest;
 use serde_json::Value;
 
@@ -13,17 +12,11 @@ use crate::controller::objects::errors::{Doing as _, PassError};
 /// Kubernetes publishes its CA certificate in every namespace under this name.
 const ROOT_CA: &str = "kube-root-ca.crt";
 
-/// A fingerprint of this Kubernetes cluster, from its CA certificate; `None` if it publishes none, or if `spec.jobs.env` names the site.
-pub(crate) async fn site(client: &Client, cluster: &RaftCluster) -> Result<Option<String>, PassError> {
-    if cluster
-        .spec
-        .jobs
-        .iter()
-        .flat_map(|jobs| &jobs.env)
-        .any(|variable| variable.name == Variable::SITE.name)
-    {
-        return Ok(None);
-    }
+/// A fingerprint of this Kubernetes cluster, from its CA certificate; `None` if it publishes none.
+pub(crate) async fn kubernetes_id(
+    client: &Client,
+    cluster: &RaftCluster,
+) -> Result<Option<String>, PassError> {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &namespace);
     let root = api.get_opt(ROOT_CA).await.doing(|| format!("reading ConfigMap {namespace}/{ROOT_CA}"))?;

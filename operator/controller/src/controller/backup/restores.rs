@@ -163,11 +163,18 @@ fn replaced(live: &RaftCluster) -> Option<String> {
         .or_else(|| live.status.as_ref()?.cluster_id.clone())
 }
 
-/// The cluster IDs that keep a recovery out of the archives of drills, and of unrelated clusters that had this name.
-pub(super) fn lineage(live: &RaftCluster, stored: &Stored) -> Option<String> {
-    let mut ids = vec![replaced(live).filter(|_| !stored.point.is_end())?];
+/// Keeps a recovery out of the archives of drills, and of unrelated clusters that had this name.
+///
+/// The end is read from the folder of the cluster's own ID. That ID is outdated if a tool has restored older PVCs, which name it.
+pub(super) fn add_lineage(live: &RaftCluster, stored: &Stored, command: &mut Command) {
+    let Some(own) = replaced(live) else { return };
+    if stored.point.is_end() {
+        return command
+            .variable(Variable::REQUIRE_CURRENT, matches!(stored.file, File::Latest(_)).then_some(true));
+    }
+    let mut ids = vec![own];
     ids.extend(recovery::stored(live).iter().flat_map(|stored| stored.retired_clusters.clone()));
-    Some(ids.join(","))
+    command.variable(Variable::CLUSTER_IDS, Some(ids.join(",")));
 }
 
 /// The file that a recovery from `backup` starts with, or why there is none.
@@ -312,7 +319,7 @@ pub(crate) async fn stage(
 
 fn add_variables(live: &RaftCluster, stored: &Stored, command: &mut Command) {
     if recovery::active(live).is_some() {
-        return command.variable(Variable::CLUSTER_IDS, lineage(live, stored));
+        return add_lineage(live, stored, command);
     }
     let discarded =
         live.spec.bootstrap.as_ref().map(|bootstrap| bootstrap.restore_from.discard_cluster_ids.join(","));

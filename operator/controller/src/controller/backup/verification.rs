@@ -102,7 +102,7 @@ pub(super) async fn create(
     command.variable(Variable::QUOTA_BYTES, Some(wanted.quota_bytes));
     command.variable(Variable::SHA256, stored.sha256.as_ref());
     retry_connections(live, &mut command);
-    command.variable(Variable::CLUSTER_IDS, restores::lineage(live, stored));
+    restores::add_lineage(live, stored, &mut command);
     driver.create(settings, live, &wanted, Task::at_source(command, stored)).await
 }
 

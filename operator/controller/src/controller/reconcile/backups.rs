@@ -17,7 +17,7 @@ use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::archive::BASE_LABEL;
 use outrigger_resources::backup::{Admission, admission, is_scheduled, slot};
 use outrigger_resources::cluster::build::JOB_LABEL;
-use outrigger_resources::cluster::build::job::{addresses, recipients};
+use outrigger_resources::cluster::build::job::{add_site, addresses, recipients};
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::schedule::Schedule;
 use outrigger_resources::cluster::validate;
@@ -33,7 +33,7 @@ use outrigger_text::error_chain;
 use super::pass::Tools;
 use super::requeue::LONGEST_BACKOFF;
 use crate::controller::backup::jobs::{Driver, JobState, Task};
-use crate::controller::backup::placement::site;
+use crate::controller::backup::placement::kubernetes_id;
 use crate::controller::objects::apply::MANAGER;
 use crate::controller::objects::errors::{Doing as _, PassError};
 use crate::controller::objects::events::Note;
@@ -252,7 +252,7 @@ async fn begin(
     add_retention(live, cluster, spec, &mut command);
     command.flags(Flag::ENCRYPT_TO, recipients(spec));
     add_variables(live, cluster, spec, &mut command);
-    command.variable(Variable::SITE, site(&tools.client, cluster).await?);
+    add_site(&mut command, &cluster.spec, kubernetes_id(&tools.client, cluster).await?.as_deref());
     let job = Driver::of_backup(&tools.client, live, Some(cluster));
     job.create(&tools.settings, cluster, &wanted, Task::in_store(command, spec)).await
 }

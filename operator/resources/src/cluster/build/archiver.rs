@@ -28,7 +28,7 @@ pub fn deployment(
     wanted: &Wanted,
     backup: &BackupSpec,
     settings: &Settings,
-    site: Option<String>,
+    kubernetes_id: Option<&str>,
 ) -> Value {
     let (name, owner) = (name(&wanted.name), cluster.controller_owner_ref(&()).unwrap_or_default());
     let pods: Vec<String> =
@@ -40,7 +40,7 @@ pub fn deployment(
     command.variables = job_store::variables(&backup.to);
     command.variable(Variable::CLUSTER, Some(format!("{}/{}", wanted.namespace, wanted.name)));
     command.variable(Variable::WORK_DIR, Some(WORK_PATH));
-    command.variable(Variable::SITE, site);
+    job::add_site(&mut command, &cluster.spec, kubernetes_id);
     let secret = backup.to.settings().credentials_secret;
     command.variable(Variable::CREDENTIALS_DIR, secret.map(|_| job_store::CREDENTIALS_PATH));
     let blueprint = JobBlueprint {

@@ -315,6 +315,13 @@ pub fn recipients(spec: &BackupSpec) -> impl Iterator<Item = &String> {
     spec.encryption.iter().flat_map(|encryption| &encryption.recipients)
 }
 
+/// Says where a Job or an archiver runs. The site is the Kubernetes cluster, unless `spec.jobs.env` names one.
+pub fn add_site(command: &mut Command, spec: &RaftClusterSpec, kubernetes_id: Option<&str>) {
+    let is_named = spec.jobs.iter().flat_map(|jobs| &jobs.env).any(|it| it.name == Variable::SITE.name);
+    command.variable(Variable::SITE, kubernetes_id.filter(|_| !is_named));
+    command.variable(Variable::KUBERNETES_ID, kubernetes_id);
+}
+
 /// The Job that makes a backup, and its Secret.
 #[must_use]
 pub fn backup_job_name(backup: &str) -> String {

@@ -134,6 +134,49 @@ async fn a_restored_cluster_names_the_file_its_time_and_its_keys() {
 }
 
 #[tokio::test]
+async fn an_application_with_volumes_starts_from_a_file_only_after_a_choice_of_keys() {
+    let (api, mut live) = (FakeApi::default(), cluster(true));
+    let valid = validate(&live).unwrap();
+    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    live.spec.volume_claim_templates =
+        serde_json::from_value(json!([{"metadata": {"name": "data"}, "spec": claim}])).unwrap();
+    let mut facts = fixture::facts(3, Founding::Staging, fixture::empty);
+    let restore = async |live: &RaftCluster, facts: &Facts| {
+        wanted(&api.client(), (live, &valid), &Founding::Staging, &facts.pods).await.unwrap().unwrap()
+    };
+    let Restore { source, staging, .. } = restore(&live, &facts).await;
+    assert_eq!(staging, Staging::Idle, "the store may be empty");
+
+    let staged = Staged { sha256: Sha256([1; 32]), source, bytes: 4096, keys: 3, revision: 9 };
+    fixture::edit(&mut facts, 0, |report| report.staged = Some(staged.clone()));
+    let refused = restore(&live, &facts).await;
+    assert!(!refused.wants(&staged), "{refused:?}");
+    assert!(
+        matches!(&refused.staging, Staging::Failed(why) if why.contains("spec.onRestore")),
+        "{refused:?}"
+    );
+    live.spec.on_restore = Some(OnRestore { keep_all_keys: true, ..OnRestore::default() });
+    assert!(restore(&live, &facts).await.wants(&staged));
+}
+
+#[tokio::test]
+async fn a_recovery_to_the_end_requires_that_its_cluster_id_is_current() {
+    let (api, mut live) = (FakeApi::default(), cluster(false));
+    live.status = Some(serde_json::from_value(json!({"clusterID": "00000000000000c1"})).unwrap());
+    for (backup, expected) in [
+        ("archive:end", Some(Variable::REQUIRE_CURRENT.name)),
+        ("archive:7", Some(Variable::CLUSTER_IDS.name)),
+        ("/imports/etcd.db", None),
+    ] {
+        let stored = find_backup(&api.client(), &live, backup).await.unwrap().unwrap();
+        let mut command = Command::new(Verb::Fetch);
+        add_lineage(&live, &stored, &mut command);
+        let names = Vec::from_iter(command.variables.iter().map(|(name, _)| name.as_str()));
+        assert_eq!(names, Vec::from_iter(expected), "{backup}");
+    }
+}
+
+#[tokio::test]
 async fn a_job_rejected_by_a_limit_range_is_recreated_after_the_quota_is_lowered() {
     let api = FakeApi::default();
     let [large, small] = [(1, "512Mi"), (2, "64Mi")].map(|(generation, quota)| {

@@ -190,6 +190,14 @@ async fn the_site_is_the_kubernetes_ca_unless_the_user_names_it() {
 }
 
 #[tokio::test]
+async fn a_named_site_does_not_hide_the_kubernetes_cluster() {
+    let name_site = |cluster: &mut Value| {
+        cluster["spec"]["jobs"] = json!({"env": [{"name": SITE_VARIABLE, "value": "eu"}]})
+    };
+    assert_eq!(variable("OUTRIGGER_KUBERNETES_ID", name_site).await.unwrap(), "ba7816bf");
+}
+
+#[tokio::test]
 async fn a_copied_take_over_annotation_has_no_effect() {
     for (id, takes_over) in [("00000000000000c1", true), ("00000000000000c0", false)] {
         let annotate =
