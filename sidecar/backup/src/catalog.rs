@@ -162,6 +162,12 @@ impl Catalog {
         self.histories.iter().flat_map(History::states).any(|file| !kept.contains(file))
     }
 
+    /// Whether any cluster ID has an encrypted backup or base.
+    #[must_use]
+    pub fn has_encrypted_files(&self) -> bool {
+        self.histories.iter().any(History::has_encrypted_files)
+    }
+
     /// Whether the folder has no data, and no record of a cluster that started with any.
     #[must_use]
     pub fn is_empty(&self) -> bool {

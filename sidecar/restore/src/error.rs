@@ -15,6 +15,11 @@ pub enum RestoreError {
     /// The caller asked for something invalid or ambiguous.
     #[error("{0}")]
     Usage(String),
+    /// A writer without keys has found encrypted files in this folder.
+    #[error(
+        "{0} has encrypted files: pass --encrypt-to with the public keys, or --encrypt-to=none to store plaintext"
+    )]
+    Plaintext(String),
     /// A stored file cannot be decrypted with the given keys.
     #[error("cannot read {key}")]
     Key {
@@ -113,7 +118,7 @@ impl RestoreError {
     /// Whether the caller must change its arguments.
     #[must_use]
     pub const fn is_usage(&self) -> bool {
-        matches!(self, Self::Usage(_) | Self::Name(_))
+        matches!(self, Self::Usage(_) | Self::Plaintext(_) | Self::Name(_))
     }
 
     /// Whether the same operation may succeed later without any change.
@@ -125,6 +130,7 @@ impl RestoreError {
             Self::NoBase { source, .. } => source.is_temporary(),
             Self::CutShort { .. } | Self::NoSnapshot { .. } | Self::Altered { .. } => true,
             Self::Usage(_)
+            | Self::Plaintext(_)
             | Self::Key { .. }
             | Self::Unusable { .. }
             | Self::Incomplete(_)

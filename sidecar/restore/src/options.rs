@@ -31,6 +31,8 @@ pub struct SaveOptions<'a> {
     pub kubernetes_id: Option<&'a str>,
     /// The keys that the files are encrypted to, if any.
     pub recipients: &'a Recipients,
+    /// Whether the lack of keys is meant, also in a folder with encrypted files.
+    pub allows_plaintext: bool,
     /// The directory for temporary files.
     pub work_dir: &'a Path,
     /// How long to retry while no member responds, or while the archive for a base is missing.
@@ -79,6 +81,8 @@ pub struct ArchiveOptions<'a> {
     pub members: Vec<String>,
     /// The keys that the segments are encrypted to, if any.
     pub recipients: Recipients,
+    /// Whether the lack of keys is meant, also in a folder with encrypted files.
+    pub allows_plaintext: bool,
     /// The directory for segments that wait for the store.
     pub work_dir: &'a Path,
 }

@@ -45,7 +45,7 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     let writer = record::writer(&member.status, site, args.kubernetes_id);
     let writer = Writer { takes_over: args.take_over, confirmed_index, ..writer };
     let archive = Archive { store, folder: home.cluster_folder(cluster_id) };
-    let plaintext = check_encryption(args, &archive, catalog.history(&writer.cluster)).await?;
+    let plaintext = check_encryption(args, &archive, &catalog, &writer.cluster).await?;
     let stored = async {
         record::update(store, &mut catalog, &writer, args.work_dir).await?;
         let (is_confirmed, upload) = (writer.original(&catalog).is_none(), Upload::new(file, recipients)?);
@@ -118,12 +118,14 @@ async fn take(
     Err(RestoreError::NoSnapshot { problems })
 }
 
-/// A warning if plaintext follows encrypted files. Fails if the user may have forgotten the keys for a base.
+/// A warning if plaintext follows encrypted files. Fails if the user may have forgotten the keys.
 async fn check_encryption(
     args: &SaveOptions<'_>,
     archive: &Archive<'_>,
-    own: Option<&History>,
+    catalog: &Catalog,
+    cluster: &str,
 ) -> Result<Option<String>, RestoreError> {
+    let own = catalog.history(cluster);
     let is_log_encrypted = if args.base { archive.is_encrypted().await? } else { None };
     let (folder, was_encrypted) = (&archive.folder, own.is_some_and(History::has_encrypted_files));
     if !args.recipients.is_empty() {
@@ -136,11 +138,8 @@ async fn check_encryption(
             format!("the log in {folder} is stored in plaintext: restart the archiver with --encrypt-to")
         }));
     }
-    // The operator, which names a site, gives its Jobs and the archiver the same recipients.
-    if is_log_encrypted == Some(true) && args.site.is_none() {
-        return Err(RestoreError::Usage(format!(
-            "the archive in {folder} is encrypted: pass --encrypt-to. To turn encryption off, restart the archiver without it and write a key"
-        )));
+    if !args.allows_plaintext && (is_log_encrypted == Some(true) || catalog.has_encrypted_files()) {
+        return Err(RestoreError::Plaintext(catalog.folder.clone()));
     }
     Ok(was_encrypted.then(|| {
         format!("this backup is stored in plaintext, but {folder} has encrypted files: set --encrypt-to (spec.backup.encryption)")

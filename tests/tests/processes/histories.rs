@@ -187,8 +187,8 @@ async fn an_idle_time_restores_and_a_dead_archiver_fails_the_verification() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_key_needs_a_base_and_plaintext_after_it_is_a_warning() -> Result<()> {
-    let (_folder, cluster, plaintext) = start(1).await?;
+async fn a_new_key_needs_a_base_and_plaintext_after_it_must_be_asked_for() -> Result<()> {
+    let (_folder, cluster, mut plaintext) = start(1).await?;
     let mut backups = plaintext.clone();
     for (key, _) in KEYS {
         backups.variables.insert("OUTRIGGER_ENCRYPT_TO", key.to_owned());
@@ -203,6 +203,10 @@ async fn a_new_key_needs_a_base_and_plaintext_after_it_is_a_warning() -> Result<
     backups.refuses(&format!("{FETCH} --identity=key0"), "another key").await?;
     restores(&backups, "--identity=key0 --allow-partial", 1).await?;
 
+    for command in ["backup save --label=a", "backup archive"] {
+        plaintext.refuses(command, "--encrypt-to=none").await?;
+    }
+    plaintext.variables.insert("OUTRIGGER_ENCRYPT_TO", "none".to_owned());
     let archiver = plaintext.archiver()?;
     put(&cluster, "readable").await?;
     cluster.seen("the plaintext segment", async || restores(&backups, "--identity=key1", 3).await).await?;

@@ -82,9 +82,16 @@ HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply to the store, STS and Microsoft Entra
 
 #[derive(Debug, Args)]
 pub(crate) struct EncryptArgs {
-    /// Encrypt each file to these age public keys; any one of their private keys decrypts it
+    /// Encrypt each file to these age public keys; any one of their private keys decrypts it. `none` stores plaintext beside encrypted files
     #[arg(long, value_name = "age1…", env = "OUTRIGGER_ENCRYPT_TO", value_delimiter = ',')]
     pub(crate) encrypt_to: Vec<String>,
+}
+
+impl EncryptArgs {
+    /// Whether the user has asked for plaintext, and not only left the keys out.
+    pub(crate) fn is_none(&self) -> bool {
+        self.encrypt_to == ["none"]
+    }
 }
 
 #[derive(Debug, Args)]

@@ -14,6 +14,7 @@ use super::store::{self, JOB_CONNECT_RETRY};
 use super::terminal::Terminal;
 use crate::args::archive::ArchiveArgs;
 use crate::args::backup::SaveArgs;
+use crate::args::store::EncryptArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
 use crate::output::{Format, Output};
@@ -64,6 +65,7 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
         site: args.site.as_deref(),
         kubernetes_id: args.kubernetes_id.as_deref(),
         recipients: &recipients,
+        allows_plaintext: allows_plaintext(&args.encrypt, args.kubernetes_id.as_deref()),
         work_dir: &args.work_dir,
         connect_retry: store::connect_retry(&args.store, JOB_CONNECT_RETRY)?,
         scheduled: args.scheduled,
@@ -96,6 +98,7 @@ pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result
         members: addresses(&args.members)?,
         home: Home::new(prefix, &args.name)?,
         recipients: store::recipients(&args.encrypt)?,
+        allows_plaintext: allows_plaintext(&args.encrypt, args.kubernetes_id.as_deref()),
         work_dir: &args.work_dir,
     };
     telemetry::init("info,object_store=off", LogFormat::Text)?;
@@ -105,6 +108,11 @@ pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result
     };
     outrigger_restore::archive(&endpoints, options, Box::pin(stop)).await?;
     Ok(())
+}
+
+/// The operator passes the keys of the manifest, so it never forgets them.
+fn allows_plaintext(encrypt: &EncryptArgs, kubernetes_id: Option<&str>) -> bool {
+    encrypt.is_none() || kubernetes_id.is_some()
 }
 
 fn addresses(members: &[String]) -> Result<Vec<String>, CliError> {

@@ -134,7 +134,8 @@ fn duration(flag: &str, text: &str) -> Result<Duration, CliError> {
 }
 
 pub(super) fn recipients(args: &EncryptArgs) -> Result<Recipients, CliError> {
-    Recipients::parse(&args.encrypt_to).map_err(|error| CliError::Usage(error.to_string()))
+    let keys = if args.is_none() { &[] } else { args.encrypt_to.as_slice() };
+    Recipients::parse(keys).map_err(|error| CliError::Usage(error.to_string()))
 }
 
 pub(super) fn files(

@@ -26,7 +26,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const ROUNDS_BEFORE_GAP: u32 = 3;
 
 impl Archiver<'_> {
-    /// Ends only if the work directory fails.
+    /// Ends only if the work directory fails, or if the keys for an encrypted folder are missing.
     pub(super) async fn follow(&self) -> Result<Infallible, RestoreError> {
         let mut refusals = 0;
         loop {
@@ -36,7 +36,7 @@ impl Archiver<'_> {
                     refusals =
                         if is_refused && before == self.progress.borrow().cursor() { refusals + 1 } else { 0 }
                 }
-                Err(error @ RestoreError::File { .. }) => return Err(error),
+                Err(error @ (RestoreError::File { .. } | RestoreError::Plaintext(_))) => return Err(error),
                 Err(RestoreError::NoSnapshot { problems }) => {
                     self.set_problem(Part::Reading, Some(problems.join("; ")))
                 }
@@ -84,6 +84,9 @@ impl Archiver<'_> {
         }
         let store = self.reopen()?;
         let mut catalog = Catalog::read(&store, self.home.path()).await?;
+        if self.may_lack_keys && catalog.has_encrypted_files() {
+            return Err(RestoreError::Plaintext(catalog.folder));
+        }
         let end = async {
             let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
             connection.read_log(ReadLogRequest { cluster_id, ..<_>::default() }).await

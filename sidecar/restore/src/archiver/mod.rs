@@ -51,6 +51,8 @@ struct Archiver<'a> {
     kubernetes_id: Option<&'a str>,
     home: Home,
     encoder: RefCell<Encoder>,
+    /// Whether it has no keys, and the user may have forgotten them.
+    may_lack_keys: bool,
     work_dir: &'a Path,
     progress: RefCell<Progress<tempfile::TempPath>>,
     warned: RefCell<Instant>,
@@ -70,7 +72,8 @@ async fn run(
     options: ArchiveOptions<'_>,
     stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), RestoreError> {
-    let ArchiveOptions { store, site, kubernetes_id, home, members, recipients, work_dir } = options;
+    let ArchiveOptions { store, site, kubernetes_id, home, members, recipients, allows_plaintext, work_dir } =
+        options;
     let spool = Spool::create(work_dir).map_err(file_error(work_dir, "written"))?;
     let progress = Progress::new(now_millis(), recipients.fingerprint().map(str::to_owned));
     let archiver = Archiver {
@@ -81,6 +84,7 @@ async fn run(
         site,
         kubernetes_id,
         home,
+        may_lack_keys: recipients.is_empty() && !allows_plaintext,
         encoder: RefCell::new(Encoder::new(recipients)),
         work_dir: &spool.path,
         progress: RefCell::new(progress),
