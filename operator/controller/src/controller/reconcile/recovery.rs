@@ -29,16 +29,22 @@ pub(crate) async fn observe(
     objects: &Objects,
     now: &Time,
 ) -> Result<Recovery, PassError> {
-    let mut found = recovery::read(live, now)?;
+    let mut found = read(live, now)?;
     found.retired = objects.voter_claims().filter_map(recovery::retired_on).collect();
+    let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
+    if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
+        found.verification = verification::state(client, live, backup).await?;
+    }
+    Ok(found)
+}
+
+/// The request and the record. A request that lacks a required choice of keys counts as one whose verification has failed.
+fn read(live: &RaftCluster, now: &Time) -> Result<Recovery, PassError> {
+    let mut found = recovery::read(live, now)?;
     if found.request.as_ref().is_some_and(|request| !request.cancel && request.exclude.is_none())
         && let Some(problem) = missing_choice(&live.spec, &OnRestore::default())
     {
         found.verification = Verification::Failed(problem);
-    }
-    let backup = found.request.as_ref().and_then(|request| request.backup.as_deref());
-    if let Some(backup) = backup.filter(|_| !found.is_active() && found.verification == Verification::Idle) {
-        found.verification = verification::state(client, live, backup).await?;
     }
     Ok(found)
 }
@@ -132,4 +138,31 @@ async fn keeps_exclusions(
     let tried = api.replace_status(&name, &PostParams { dry_run: true, field_manager: None }, &changed).await;
     let tried = tried.doing(|| format!("writing the status of RaftCluster {namespace}/{name}"))?;
     Ok(recovery::stored(&tried).is_some_and(|stored| stored.on_restore.is_some()))
+}
+
+#[cfg(test)]
+mod tests {
+    use outrigger_resources::crd::recovery::RECOVER_ANNOTATION;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_request_for_an_application_with_volumes_needs_a_choice_of_keys_unless_it_cancels() {
+        let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        for (field, value, is_refused) in [
+            ("backup", json!("nightly"), true),
+            ("onRestore", json!({"keepAllKeys": true}), false),
+            ("cancel", json!(true), false),
+        ] {
+            let request = json!({"uid": "u", "clusterID": "00000000000000c1", "attempt": 1, field: value});
+            let live = json!({
+                "metadata": {"uid": "u", "annotations": {RECOVER_ANNOTATION: request.to_string()}},
+                "spec": {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]},
+            });
+            let found = read(&serde_json::from_value(live).unwrap(), &Time(Timestamp::UNIX_EPOCH)).unwrap();
+            assert!(found.request.is_some(), "{request}");
+            assert_eq!(matches!(found.verification, Verification::Failed(_)), is_refused, "{request}");
+        }
+    }
 }
