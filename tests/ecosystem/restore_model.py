@@ -105,7 +105,7 @@ class Model:
         if not kept and self.is_released(done):
             assert done.revision == revision
             return
-        candidates = kept[-1:] or [other.at(revision) for other in self.clusters if other.at(revision)]
+        candidates = kept[-1:] or [other.at(revision) for other in self.clusters if other.at(revision) and not other.is_drill]
         assert done.revision == revision and done.keys in [state.keys for state in candidates]
 
     def check_time(self, moment, *flags):
@@ -126,6 +126,6 @@ class Model:
         elif "--allow-partial" in advice:
             done = self.restore("partial", *flags, "--allow-partial")
             assert done.returncode == 0 and f"The last reachable point is revision {done.revision} " in advice
-            kept = [state for other in self.clusters if other is cluster or other.is_rival for state in other.kept()]
+            kept = [state for other in self.clusters if other is cluster or (other.is_rival and not other.is_drill) for state in other.kept()]
             is_kept = any((state.revision, state.keys) == (done.revision, done.keys) for state in kept)
             assert is_kept or (self.is_released(done) and self.clusters[0].states[0] in kept), "the advice has undone a rollback"

@@ -202,6 +202,9 @@ class Life:
             self.write(self.drill)
             said = self.save(self.drill).stderr
         assert f"delete {NAME}/{self.drill.id}" in said
+        if self.draw.random() < 0.5:
+            self.take_base(self.drill)
+            self.write_and_archive(self.drill)
 
     def end_drill(self):
         if self.drill:
@@ -296,5 +299,11 @@ def test_a_restore_equals_the_model_or_is_refused(site, seed):
         life.step()
         life.check()
     outcomes = life.model.outcomes
+    if not outcomes["revision restored"]:
+        # This life may never have drawn a base.
+        life.end_drill()
+        life.start_archiver(life.model.production)
+        life.take_base(life.model.production)
+        life.model.check_revision(life.model.production.states[-1].revision)
     print("OUTCOMES", json.dumps(outcomes))
     assert outcomes["latest restored"] and outcomes["revision restored"], f"too few restores to prove anything: {outcomes}"

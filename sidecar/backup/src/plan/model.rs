@@ -106,7 +106,7 @@ impl World {
             let parent = self.clusters[parent].writer.ancestry.clone().unwrap();
             (ancestry.from, ancestry.index) = ([vec![parent.cluster], parent.from].concat(), index);
         }
-        let (cluster, kubernetes_id) = (ancestry.cluster.clone(), Some("first".to_owned()));
+        let (cluster, kubernetes_id) = (ancestry.cluster.clone(), Some("production".to_owned()));
         let writer = Writer { cluster, ancestry: Some(ancestry), site, kubernetes_id, ..Writer::default() };
         let first_revision = source.map_or(1, |_| self.now * 1000);
         self.clusters.push(Cluster {
