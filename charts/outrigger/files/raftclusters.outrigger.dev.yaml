@@ -1242,7 +1242,7 @@ spec:
                     maxItems: 64
                     type: array
                   keepAllKeys:
-                    description: Keep all keys, as by default, but without the warning about stale locks.
+                    description: Keep all keys, including stale locks.
                     type: boolean
                 type: object
                 x-kubernetes-validations:
@@ -2555,7 +2555,7 @@ spec:
                         maxItems: 64
                         type: array
                       keepAllKeys:
-                        description: Keep all keys, as by default, but without the warning about stale locks.
+                        description: Keep all keys, including stale locks.
                         type: boolean
                     type: object
                     x-kubernetes-validations:
