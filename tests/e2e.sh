@@ -58,7 +58,7 @@ step "building the images"
 TAG=$version OUT=target/images bash tests/images.sh "$bin"
 released=()
 if runs from-release || runs singleton-upgrade; then
-  for commit in ${RELEASES:-c27cb4c8 d33a03ca a75ce7b6 7a70a7ce}; do
+  for commit in ${RELEASES:-7a70a7ce}; do
     release=$(bash tests/releases/build.sh "$commit")
     TAG=released-$commit OUT=target/images/released-$commit bash tests/images.sh "$release/bin"
     released+=("target/images/released-$commit"/*.tar)

@@ -1,6 +1,5 @@
 //! The command line of `outrigger-operator`.
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 
@@ -25,13 +24,6 @@ pub struct Args {
 pub enum Command {
     /// Manage the RaftClusters of a Kubernetes cluster.
     Run(Box<Operate>),
-    /// Run outrigger-local: `local -f FILE` starts a cluster on this machine, `local help` lists the other commands.
-    #[command(disable_help_flag = true)]
-    Local {
-        /// The arguments of outrigger-local. The default command is `up`.
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<OsString>,
-    },
     /// Print a shell completion script.
     Completion {
         /// The shell.

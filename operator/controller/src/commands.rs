@@ -1,8 +1,6 @@
 //! From the command line to an exit code.
 
-use std::ffi::OsString;
 use std::io;
-use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
@@ -18,27 +16,11 @@ use crate::controller;
 pub async fn execute(args: Args) -> ExitCode {
     match args.command {
         Command::Run(how) => run(*how).await,
-        Command::Local { arguments } => exec_local(&arguments),
         Command::Completion { shell } => {
             output::line(&mut io::stdout(), &completion::script(shell, Args::command())).ok();
             ExitCode::SUCCESS
         }
     }
-}
-
-/// Replaces this process with `outrigger-local`, so that signals and the exit code need no forwarding. Returns only on failure.
-fn exec_local(arguments: &[OsString]) -> ExitCode {
-    const PROGRAM: &str = "outrigger-local";
-    let sibling = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
-    let program = sibling.filter(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into());
-    let is_up = arguments.first().is_none_or(|first| first.as_encoded_bytes().starts_with(b"-"));
-    let error = std::process::Command::new(&program).args(is_up.then_some("up")).args(arguments).exec();
-    let message = format!(
-        "outrigger-operator: cannot run {}: {error}; install {PROGRAM} next to outrigger-operator or in PATH",
-        program.display()
-    );
-    output::line(&mut io::stderr(), &message).ok();
-    ExitCode::FAILURE
 }
 
 async fn run(how: Operate) -> ExitCode {

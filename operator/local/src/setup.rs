@@ -165,7 +165,6 @@ impl Ground {
             program: self.sidecar.clone(),
             log: self.layout.log(&pod),
             arguments,
-            // A variable, because a sidecar of an earlier release rejects an unknown flag.
             environment: vec![(
                 flags::APP_SAVE_AFTER_COMMANDS.variable,
                 SAVE_AFTER_COMMANDS.to_string().into(),

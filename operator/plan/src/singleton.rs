@@ -17,7 +17,7 @@ pub const STAYS_UP_FOR: Duration = Duration::from_secs(10);
 pub struct Singleton {
     /// The candidates in the order in which they lead, so the first is *active*. Empty if the members could not be asked.
     pub queue: Vec<Candidate>,
-    /// The pods that have a version. A pod template of 0.3.0 has none.
+    /// The pods that have a version.
     pub pods: BTreeMap<PodId, Instance>,
     /// The version in the spec.
     pub wanted: String,

@@ -99,14 +99,7 @@ async fn run(
     }
     let version =
         cluster.status.and_then(|status| status.members.into_iter().next()?.version).unwrap_or_default();
-    let is_old = version.starts_with("0.1.") || version.starts_with("0.2.");
-    let remedy = if is_old {
-        "set spec.sidecar.image to 0.3.0 or later"
-    } else if version.starts_with("0.3.") && (how.prepare || how.accept) {
-        "set spec.sidecar.image to 0.4.0 or later"
-    } else if (version.starts_with("0.3.") || version.starts_with("0.4."))
-        && (how.allow_unreachable || !unheld.is_empty())
-    {
+    let remedy = if version.starts_with("0.4.") && (how.allow_unreachable || !unheld.is_empty()) {
         "set spec.sidecar.image to 0.5.0 or later"
     } else {
         "it is safe to run it again, once that pod is running"

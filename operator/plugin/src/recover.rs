@@ -70,7 +70,6 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
         let choice = choice.map_err(Refusal::Exclusions)?;
         say(&consequences(&cluster, &choice, &proposal.lost));
         request.lost = proposal.lost.into_iter().collect();
-        // An older operator refuses a request with this field.
         request.on_restore = Some(choice).filter(|_| how.exclusions != ExclusionArgs::default());
     }
     let terminating = terminating(&quorum::claims(reader).await?, &request.lost);

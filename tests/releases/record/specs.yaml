@@ -42,6 +42,13 @@ versioned:
 singleton-minimal:
   singleton: {container: app}
   template: {spec: {containers: [{name: app, image: app, command: [serve]}]}}
+singleton-with-files:
+  singleton: {container: app, files: {volume: data, ignore: [cache/], waitForImport: true}}
+  template:
+    spec:
+      containers:
+        - {name: app, image: app, command: [serve], ports: [{name: http, containerPort: 8080}], volumeMounts: [{name: data, mountPath: /data}]}
+      volumes: [{name: data, emptyDir: {}}]
 singleton-with-arbiter:
   replicas: 2
   arbiter: {}

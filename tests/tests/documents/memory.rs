@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use anyhow::{Context, Result, bail, ensure};
 use outrigger_core::mvcc::{Content, Version, View};
 use outrigger_resources::cluster::budget::Needed;
-use outrigger_resources::cluster::build::{Blueprint, Defaults, Exposure, Settings, children};
+use outrigger_resources::cluster::build::{Blueprint, Exposure, Settings, children};
 use outrigger_resources::cluster::validate::read;
 use outrigger_resources::crd::{AccessScope, RaftCluster};
 use outrigger_server::config::{Config, Layers, RunArgs, SETTINGS};
@@ -51,8 +51,6 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,
-        defaults: Defaults::LATEST,
-        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         gate_rules: &[],

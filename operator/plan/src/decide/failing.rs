@@ -67,7 +67,7 @@ fn scrub_others(live: &Live<'_>, failing: PodId, failing_for: Duration) -> Optio
     let is_recent = |scrub: Scrub| scrub.started_ago <= failing_for && scrub.ended_ago < SCRUB_VALID_FOR;
     for (other, report) in live.voters().filter(|(other, _)| *other != failing) {
         match report.integrity {
-            // An older sidecar cannot prove that its copies are intact.
+            // A member that reports no checks cannot prove that its copies are intact.
             None => {
                 return Some(Decision::Wait(Wait::RepairByHand {
                     pod,

@@ -45,7 +45,7 @@ pub fn empty(ordinal: u8) -> Report {
         cluster: None,
         member: member(ordinal),
         address: format!("orders-{ordinal}.peers:2380"),
-        version: "0.1.0".to_owned(),
+        version: "0.4.0".to_owned(),
         role: RaftRole::None,
         term: Term(0),
         leader: None,

@@ -1,6 +1,6 @@
 //! Facts in, at most one step out.
 //!
-//! The order of a pass is: paused → recover → found → restart outdated pods that are dead or halted → wait for a change in flight →
+//! The order of a pass is: paused → recover → stall on unsupported sidecars → found → restart outdated pods that are dead or halted → wait for a change in flight →
 //! repair → scale → forget strays → update. The caller carries the step out, gathers new facts, and asks again.
 //!
 //! Who is a member is read from the members' configuration, never inferred from a pod's ordinal or from the status. A step that removes
@@ -22,6 +22,7 @@ mod sizes;
 mod step;
 mod storage_class;
 mod trial;
+pub mod unsupported;
 mod update;
 mod wait;
 mod words;
@@ -42,7 +43,7 @@ pub fn plan(facts: &Facts) -> Decision {
     if facts.paused {
         return Decision::Wait(Wait::Paused);
     }
-    if let Some(decision) = recover::recover(facts) {
+    if let Some(decision) = recover::recover(facts).or_else(|| unsupported::decide(facts)) {
         return decision;
     }
     let decision = match &facts.founding {

@@ -300,6 +300,18 @@ pub enum Wait {
         /// Another version that other members run, if there is one.
         newer: Option<String>,
     },
+    /// Sidecars are from before the previous release.
+    #[error(
+        "{} on version {version}, which is too old for a rolling update: remove or update spec.sidecar.image if it is set, set \
+         spec.hibernated to true, wait until the pods are gone, and set it to false",
+        plural(pods)
+    )]
+    ColdUpgradeNeeded {
+        /// The names.
+        pods: Vec<String>,
+        /// The version of the first.
+        version: String,
+    },
     /// A faulted member cannot be replaced without losing the quorum.
     #[error(
         "{pod} {}; its volume is kept: {answering} other voters are available and a quorum needs {needed}",
@@ -478,6 +490,7 @@ impl Wait {
             | Self::VolumePinned { .. }
             | Self::Diverged { .. }
             | Self::SidecarTooOld { .. }
+            | Self::ColdUpgradeNeeded { .. }
             | Self::RepairRefused { .. }
             | Self::RemovesApplicationLeader { .. }
             | Self::NewVersionFailed { .. }

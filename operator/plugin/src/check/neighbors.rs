@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 use outrigger_resources::cluster::budget::Needed;
 use outrigger_resources::cluster::build::{
-    self, Blueprint, Budget, CLUSTER_LABEL, Children, Defaults, Exposure, Settings,
+    self, Blueprint, Budget, CLUSTER_LABEL, Children, Exposure, Settings,
 };
 use outrigger_resources::cluster::headless;
 use outrigger_resources::cluster::ids::Pool;
@@ -36,8 +36,6 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         claim_templates: None,
         needed: if wanted.replicas > 1 { Needed::AtLeast(wanted.replicas / 2 + 1) } else { Needed::None },
         ready_voters: None,
-        defaults: Defaults::LATEST,
-        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         gate_rules: &[],

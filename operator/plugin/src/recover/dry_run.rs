@@ -41,7 +41,7 @@ async fn verify(reader: &ClusterReader<'_>, source: &str) -> Result<Result<Strin
             Some((Some(true), message)) => Ok(message),
             Some((Some(false), message)) => Err(message),
             None if started.elapsed() > PATIENCE => {
-                Err("the operator has not started the dry run: check that it runs, and that it and its CRDs are 0.3.0 or later".to_owned())
+                Err("the operator has not started the dry run: check that it runs, and that its CRDs are up to date".to_owned())
             }
             Some((None, _)) | None => continue,
         };

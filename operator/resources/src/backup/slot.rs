@@ -55,7 +55,7 @@ pub fn admission(backup: &RaftBackup, summary: Option<&BackupSummary>) -> Admiss
     let Some(summary) = summary else { return Admission::Wait };
     match (&summary.last_scheduled_uid, &summary.last_scheduled) {
         (Some(uid), _) if backup.metadata.uid.as_ref() == Some(uid) => Admission::Run,
-        // An older operator or CRD does not record the UID.
+        // The UID is unknown if the backup existed already, but was not listed yet.
         (None, Some(last)) if slot == last.0 => Admission::Run,
         (_, Some(last)) if slot > last.0 => Admission::Wait,
         (_, Some(_) | None) => Admission::Past,

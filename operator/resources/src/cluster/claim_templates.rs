@@ -53,11 +53,7 @@ pub fn drift(wanted: &Wanted, set: &StatefulSet) -> Drift {
 /// Whether the sidecar's claim template asks for the spec's storage class.
 #[must_use]
 pub fn requests_class(wanted: &WantedVolumes, template: &PersistentVolumeClaim) -> bool {
-    match requested_spec(template) {
-        Some(spec) => *spec == claims::sidecar_spec(wanted),
-        // An earlier operator wrote no label.
-        None => class(template) == wanted.sidecar_class.as_ref(),
-    }
+    requested_spec(template) == Some(&claims::sidecar_spec(wanted))
 }
 
 /// Whether a sidecar's PVC must be replaced to get the spec's storage class.
@@ -107,22 +103,6 @@ mod tests {
 
     fn claim(class: Option<&str>, metadata: &Value) -> Value {
         json!({"metadata": metadata, "spec": {"storageClassName": class}})
-    }
-
-    #[test]
-    fn a_stateful_set_of_an_earlier_operator_drifts_only_if_the_class_changed() {
-        for (live, class, expected) in [
-            (None, None, Drift::None),
-            (Some("slow"), Some("slow"), Drift::None),
-            (Some("slow"), Some("fast"), Drift::Settings),
-            (Some("slow"), None, Drift::Settings),
-            (None, Some("fast"), Drift::Settings),
-        ] {
-            let spec =
-                json!({"selector": {}, "template": {}, "volumeClaimTemplates": [claim(live, &json!({}))]});
-            let set = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
-            assert_eq!(drift(&wanted(class), &set), expected, "{live:?} {class:?}");
-        }
     }
 
     #[test]

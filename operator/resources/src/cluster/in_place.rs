@@ -13,8 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use super::build::{SIDECAR, upgrade_default_spread};
-use super::ids::ClusterName;
+use super::build::SIDECAR;
 
 /// The label with the name of the ControllerRevision that a pod runs.
 pub const REVISION_LABEL: &str = "controller-revision-hash";
@@ -69,8 +68,8 @@ impl ImageChange {
     ///
     /// # Errors
     /// They differ in more than the sidecar's image.
-    pub fn between(old: Value, new: Value, name: &ClusterName) -> Result<Self, Recreate> {
-        match (split_image(old, name), split_image(new, name)) {
+    pub fn between(old: Value, new: Value) -> Result<Self, Recreate> {
+        match (split_image(old), split_image(new)) {
             (Some((from, old)), Some((to, new))) if old == new => Ok(Self { from, to }),
             _ => Err(Recreate::TemplateChanged),
         }
@@ -90,10 +89,9 @@ impl ImageChange {
 }
 
 /// The sidecar's image, and the rest of a revision in a comparable form.
-fn split_image(mut revision: Value, name: &ClusterName) -> Option<(String, Value)> {
+fn split_image(mut revision: Value) -> Option<(String, Value)> {
     drop_nulls(&mut revision);
     let spec = revision.pointer_mut("/spec/template/spec")?;
-    upgrade_default_spread(spec, name);
     let lists = spec.as_object_mut()?.iter_mut();
     let lists = lists.filter(|(key, _)| matches!(key.as_str(), "initContainers" | "containers"));
     let mut containers = lists.filter_map(|(_, list)| list.as_array_mut()).flatten();

@@ -11,7 +11,6 @@ pub mod claim_templates;
 pub mod headless;
 pub mod in_place;
 pub mod leader_service;
-mod memory;
 pub mod placement;
 pub mod recovery;
 pub mod register;

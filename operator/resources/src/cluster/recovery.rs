@@ -95,8 +95,6 @@ pub fn pending(cluster: &RaftCluster) -> Option<RecoveryRequest> {
 }
 
 /// The sidecar's environment variables that keep retired clusters from running. Empty if the cluster was never recovered.
-///
-/// They are not flags, because an older sidecar rejects unknown flags.
 #[must_use]
 pub fn variables(cluster: &RaftCluster) -> Vec<(&'static str, String)> {
     let Some(status) = stored(cluster) else { return Vec::new() };

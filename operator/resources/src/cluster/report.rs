@@ -153,7 +153,7 @@ fn fault_kind(kind: i32) -> FaultKind {
         Ok(v1::FaultKind::RolledBack) => FaultKind::RolledBack,
         Ok(v1::FaultKind::Diverged) => FaultKind::Diverged,
         Ok(v1::FaultKind::Undecodable) => FaultKind::Undecodable,
-        // An older sidecar names no kind, and a newer one may name an unknown kind: neither proves that the volume is worthless.
+        // A newer sidecar may name an unknown kind, which does not prove that the volume is worthless.
         Ok(v1::FaultKind::Unspecified) | Err(_) => FaultKind::Unknown,
     }
 }

@@ -10,9 +10,8 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
 
-use super::build::{CLUSTER_ANNOTATION, INSTANCE_LABEL, KEEP_ANNOTATION};
+use super::build::{CLUSTER_ANNOTATION, KEEP_ANNOTATION};
 use super::ids::ClusterId;
-use super::validate::Wanted;
 use crate::crd::DeletionPolicy;
 use crate::crd::quantity::bytes;
 
@@ -103,13 +102,6 @@ pub fn template_size<'a>(set: &'a StatefulSet, name: &str) -> Option<&'a str> {
 #[must_use]
 pub fn template_labels(set: &StatefulSet) -> Option<&BTreeMap<String, String>> {
     templates(set)?.first()?.metadata.labels.as_ref()
-}
-
-/// Whether a sidecar's claim carries the label by which Argo CD would prune it, because an earlier version of the operator set that label.
-#[must_use]
-pub fn is_prunable(claim: &PersistentVolumeClaim, wanted: &Wanted) -> bool {
-    claim.labels().get(INSTANCE_LABEL) == Some(&wanted.name.0)
-        && !wanted.storage_metadata.labels.contains_key(INSTANCE_LABEL)
 }
 
 /// Whether a claim has never had a volume, and no data waits for it: one that is restored from a snapshot is pending, too.

@@ -1,6 +1,6 @@
 //! `spec.clients`: limits and timing of the client port.
 //!
-//! No field has a default in the schema. A flag is passed only if its field is set, because an older sidecar rejects unknown flags.
+//! No field has a default in the schema. A flag is passed only if its field is set, so that the sidecar can derive it from its memory limit.
 #![allow(
     unreachable_pub,
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
@@ -34,7 +34,7 @@ pub struct ClientsSpec {
         .message("must be a duration from 100ms to 8760h, such as 5s")
         .reason(Reason::FieldValueInvalid))]
     pub watch_progress_notify_interval: Option<String>,
-    /// The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 1024.
+    /// The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_CLIENT_CONNECTIONS))]
     pub max_connections: Option<i32>,
@@ -42,7 +42,7 @@ pub struct ClientsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub max_concurrent_streams: Option<i32>,
-    /// The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 3072.
+    /// The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_WATCH_STREAMS))]
     pub max_watch_streams: Option<i32>,

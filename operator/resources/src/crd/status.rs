@@ -94,7 +94,7 @@ pub struct RaftClusterStatus {
     /// The Service of `spec.leaderService`, and the pod that it selects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_service: Option<LeaderServiceStatus>,
-    /// The program of `spec.singleton`. Absent while the sidecars are older than 0.4.0.
+    /// The program of `spec.singleton`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub singleton: Option<SingletonStatus>,
     /// Every pod, as a member.

@@ -1,4 +1,4 @@
-//! `helm upgrade` from the chart and images of each release, under load.
+//! `helm upgrade` from the chart and images of the previous release, under load.
 
 mod cluster_chart;
 mod recovery;
@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_tests::releases::{self, Features};
 use serde_json::{Value, json};
 
 use self::cluster_chart::ChartCluster;
@@ -42,9 +41,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let known = releases::ALL.into_iter().find(|known| known.commit == release.commit);
-    let known = known.context("it is not in releases::ALL")?;
-    let features = known.features;
     apply_example(release, kubectl, "orders.yaml").await?;
     // Without an affinity of their own, the pods get the release's default spread.
     let shop =
@@ -58,13 +54,9 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
         "the operator of {} has bootstrapped its example and a cluster with an application",
         release.commit
     ));
-    let chart =
-        if features >= Features::Level3 { Some(ChartCluster::start(release, kubectl).await?) } else { None };
-    let level_2 = if features >= Features::Level2 {
-        Some((SecuredCluster::start(release, kubectl).await?, HeldRecovery::start(release, kubectl).await?))
-    } else {
-        None
-    };
+    let chart = ChartCluster::start(release, kubectl).await?;
+    let secured = SecuredCluster::start(release, kubectl).await?;
+    let recovery = HeldRecovery::start(release, kubectl).await?;
     let before = shop.status().await?;
     let containers = Containers::of(kubectl, "shop").await?;
     // An empty store is at revision 1, so these are revisions 2 and 3.
@@ -91,13 +83,9 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     seen("helm upgrade: every member keeps its id and its history, and no application restarts");
     let outcome = Outcome::of(writer.finish().await?).within(Duration::from_secs(5))?;
     unnamed.check().await?;
-    if let Some((secured, recovery)) = level_2 {
-        secured.check().await?;
-        recovery.finish().await?;
-    }
-    if let Some(chart) = chart {
-        chart.check().await?;
-    }
+    secured.check().await?;
+    recovery.finish().await?;
+    chart.check().await?;
     Ok(outcome)
 }
 

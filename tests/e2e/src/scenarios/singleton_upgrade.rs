@@ -1,7 +1,6 @@
 //! `helm upgrade` under a release's `examples/singleton.yaml`. Its pods keep the release's wrapper, while their sidecars and hooks are updated in place.
 
 use anyhow::{Context, Result, ensure};
-use outrigger_tests::releases;
 use serde_json::json;
 
 use super::from_release::{TAG, TO_CURRENT, install_release};
@@ -19,12 +18,8 @@ const NAME: &str = "web";
 const APPLICATION_PODS: &str = "outrigger.dev/cluster=web,!outrigger.dev/arbiter-of";
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let has_singleton = |release: &&Released| {
-        releases::ALL.iter().any(|known| known.commit == release.commit && known.is_at_least(releases::FIFTH))
-    };
-    let released = Vec::from_iter(world.released.iter().filter(has_singleton));
-    ensure!(!released.is_empty(), "this scenario needs a release from 0.3.0 on: pass --released");
-    for release in released {
+    ensure!(!world.released.is_empty(), "this scenario needs a release: pass --released");
+    for release in &world.released {
         install_release(release).await?;
         let singleton = SingletonCluster::start(release, kubectl.clone()).await?;
         upgrade(world, &TO_CURRENT).await?;

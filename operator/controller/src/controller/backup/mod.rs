@@ -6,7 +6,6 @@ mod dry_run;
 pub(crate) mod job_start;
 pub(crate) mod jobs;
 pub(crate) mod placement;
-mod restore_name;
 pub(crate) mod restores;
 mod subject;
 pub(crate) mod verification;

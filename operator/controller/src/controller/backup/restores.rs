@@ -14,7 +14,7 @@ use outrigger_resources::cluster::build::Settings;
 use outrigger_resources::cluster::build::job::addresses;
 use outrigger_resources::cluster::facts::{Facts, Pod, Restore, Staging};
 use outrigger_resources::cluster::founding::Founding;
-use outrigger_resources::cluster::ids::{MemberId, PodId};
+use outrigger_resources::cluster::ids::{ClusterName, MemberId, PodId};
 use outrigger_resources::cluster::recovery;
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::crd::RaftCluster;
@@ -24,9 +24,9 @@ use outrigger_resources::crd::bootstrap::{BootstrapSpec, RestoreSource, Snapshot
 use outrigger_resources::crd::recovery::file_key;
 use outrigger_resources::crd::restore::OnRestore;
 use outrigger_settings::job::{Command, Flag, Report, Variable, Verb};
+use ring::digest;
 
 use super::jobs::{Driver, JobState, Task};
-use super::restore_name;
 use crate::controller::objects::errors::{Doing as _, PassError};
 
 /// How long a failure or an empty listing stands before the store is asked again: it may be back, or have the file now.
@@ -207,7 +207,7 @@ async fn find(
     Ok(source(of, backup.as_ref()))
 }
 
-/// The Job that brings `source` to `founder`, and its state. A Job that an earlier release created is adopted.
+/// The Job that brings `source` to `founder`, and its state.
 async fn find_job<'a>(
     client: &'a Client,
     live: &RaftCluster,
@@ -215,18 +215,16 @@ async fn find_job<'a>(
     source: &Source,
     founder: MemberId,
 ) -> Result<(Driver<'a>, JobState), PassError> {
-    let driver = Driver::of_cluster(client, live, restore_name::current(&wanted.name, source, founder));
+    let driver = Driver::of_cluster(client, live, job_name(&wanted.name, source, founder));
     let job = driver.state().await?;
-    if job == JobState::Missing {
-        for name in restore_name::earlier(&wanted.name, source, founder) {
-            let earlier = Driver::of_cluster(client, live, name);
-            let job = earlier.state().await?;
-            if !matches!(job, JobState::Missing | JobState::Foreign) {
-                return Ok((earlier, job));
-            }
-        }
-    }
     Ok((driver, job))
+}
+
+/// There is another Job after an edit of the source, or on a new disk.
+fn job_name(cluster: &ClusterName, source: &Source, founder: MemberId) -> String {
+    let digest = digest::digest(&digest::SHA256, format!("{founder} {source:?}").as_bytes());
+    let short = u32::from_be_bytes(digest.as_ref().first_chunk().copied().unwrap_or_default());
+    format!("{cluster}-restore-{short:08x}")
 }
 
 /// Translates the state of the Job `name` for the plan. `Idle` makes the plan recreate the Job if the founder lacks the file.

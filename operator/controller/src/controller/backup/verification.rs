@@ -1,7 +1,6 @@
 //! Verifies the backup of a requested recovery, by a Job that downloads and decodes the whole file while the old cluster runs.
 //!
-//! The Job runs `backup fetch` in the cluster's own sidecar image, which is what will restore the file. An older image ignores the
-//! expected SHA-256 and the quota, and reports only its exit code.
+//! The Job runs `backup fetch` in the cluster's own sidecar image, which is what will restore the file.
 
 use std::time::Duration;
 

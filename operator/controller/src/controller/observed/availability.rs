@@ -101,7 +101,6 @@ pub(crate) fn note_leader(
     let leader = match reported {
         // The operator moves the raft leader itself.
         _ if service.key.is_none() && service.election.is_none() => Leader::Untracked,
-        Reported::Unsupported => Leader::Untracked,
         Reported::Pending => Leader::Pending,
         Reported::Nobody | Reported::Unknown | Reported::Arbiter => Leader::Nobody,
         Reported::Pod(name) => named(name.clone()),
@@ -197,7 +196,6 @@ mod tests {
             (&keyed, Reported::Nobody, Leader::Nobody, Some(0)),
             (&keyed, Reported::Pending, Leader::Pending, None),
             (&keyed, Reported::Unconfirmed, pod("orders-0", true), None),
-            (&keyed, Reported::Unsupported, Leader::Untracked, None),
             (&json!({"name": "raft"}), Reported::Pod("orders-0".into()), Leader::Untracked, None),
             (&Value::Null, Reported::Pending, Leader::Untracked, None),
         ] {

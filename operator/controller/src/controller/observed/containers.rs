@@ -30,13 +30,8 @@ struct Trouble {
 
 /// Finds what is wrong with the members' containers, for their rows and for the conditions.
 ///
-/// `keyspace_bytes` is the most memory that a member reports for its keyspace. Without it, the whole quota counts.
-pub(crate) fn find(
-    findings: &mut Findings,
-    observed: &[&Observed],
-    keyspace_bytes: Option<u64>,
-    now: Timestamp,
-) {
+/// `keyspace_bytes` is the most memory that a member reports for its keyspace.
+pub(crate) fn find(findings: &mut Findings, observed: &[&Observed], keyspace_bytes: u64, now: Timestamp) {
     let mut troubles = Vec::new();
     let mut out_of_memory = false;
     let mut small = Vec::new();
@@ -119,9 +114,7 @@ fn not_restarted(pod: &KubePod, event: Option<&str>, now: Timestamp) -> Option<S
 }
 
 /// A message if the sidecar's memory limit is too low for its data and the client limits that its pod sets.
-///
-/// Without `keyspace_bytes`, the whole quota counts.
-fn too_small(pod: &KubePod, keyspace_bytes: Option<u64>) -> Option<String> {
+fn too_small(pod: &KubePod, keyspace_bytes: u64) -> Option<String> {
     let sidecar = container(pod, SIDECAR)?;
     let Some(limit) = memory_limit(sidecar) else { return shared_limit(pod) };
     let value = |setting: Setting| {
@@ -131,14 +124,13 @@ fn too_small(pod: &KubePod, keyspace_bytes: Option<u64>) -> Option<String> {
     };
     let (limit_bytes, application) = (bytes(limit)?, value(flags::APP_LIMIT_BYTES));
     let worst_case = needed_bytes(value(flags::QUOTA_BYTES)?, application);
-    let (data, cause) = match keyspace_bytes {
-        // The sidecar lowers its buffers and its default client limits to fit.
-        Some(keyspace) if limit_bytes < worst_case => {
-            // Rounded, so that the message does not change with every write.
-            let keyspace = keyspace.div_ceil(KEYSPACE_STEP_BYTES).saturating_mul(KEYSPACE_STEP_BYTES);
-            (needed_for_keyspace(keyspace).saturating_add(data_bytes(0, application)), "data")
-        }
-        Some(_) | None => (worst_case, "quota"),
+    // Below the worst case, the sidecar lowers its buffers and its default client limits to fit.
+    let (data, cause) = if limit_bytes < worst_case {
+        // Rounded, so that the message does not change with every write.
+        let keyspace = keyspace_bytes.div_ceil(KEYSPACE_STEP_BYTES).saturating_mul(KEYSPACE_STEP_BYTES);
+        (needed_for_keyspace(keyspace).saturating_add(data_bytes(0, application)), "data")
+    } else {
+        (worst_case, "quota")
     };
     let connections = value(flags::MAX_CLIENT_CONNECTIONS).unwrap_or(ClientLimits::COVERED.connections);
     let watch_streams = value(flags::MAX_WATCH_STREAMS).unwrap_or(ClientLimits::COVERED.watch_streams);

@@ -10,6 +10,7 @@ pub(super) fn scripted_answer(pod: &Pod, ordinal: u8) -> Option<Answer> {
     let serving = fixture::serving(ordinal, 3);
     let report = match pod.annotations().get("member")?.as_str() {
         "serving" => serving,
+        "unsupported" => Report { version: "0.3.0".to_owned(), ..serving },
         "empty" => fixture::empty(ordinal),
         "faulted" => Report { phase: MemberPhase::Faulted, fault_kind: FaultKind::Identity, ..serving },
         _ => return None,

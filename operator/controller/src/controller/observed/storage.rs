@@ -7,9 +7,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client, ResourceExt as _};
 use outrigger_resources::cluster::build::{CLUSTER_LABEL, DATA_VOLUME};
-use outrigger_resources::cluster::claim_templates::{
-    Drift, drift, has_other_class, is_generated, requests_class,
-};
+use outrigger_resources::cluster::claim_templates::{Drift, drift, has_other_class, requests_class};
 use outrigger_resources::cluster::facts::{Pod, Volumes};
 use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::cluster::validate::Wanted;
@@ -121,16 +119,6 @@ impl Observed {
         self.set.as_ref().filter(|_| !self.is_set_foreign(wanted) && !self.is_set_going())
     }
 
-    /// Whether a sidecar's PVC must be replaced to get the spec's storage class.
-    ///
-    /// None is while the StatefulSet is that of an earlier operator and the class is unchanged: an upgrade must not restart applications.
-    pub(crate) fn has_other_class(&self, wanted: &Wanted, claim: &PersistentVolumeClaim) -> bool {
-        let template = self.own_set(wanted).and_then(|set| templates(set)?.first());
-        let is_unchanged =
-            template.is_some_and(|found| !is_generated(found) && requests_class(&wanted.volumes, found));
-        !is_unchanged && has_other_class(&wanted.volumes, claim)
-    }
-
     /// How the StatefulSet's claim templates differ from the spec.
     pub(crate) fn drift(&self, wanted: &Wanted) -> Drift {
         self.own_set(wanted).map_or(Drift::None, |set| drift(wanted, set))
@@ -151,7 +139,7 @@ impl Observed {
 
     /// The wanted pods whose sidecar volume has another storage class than the spec names.
     pub(crate) fn other_class<'a>(&'a self, wanted: &'a Wanted) -> impl Iterator<Item = PodId> + 'a {
-        let other = self.claims.iter().filter(|(_, claim)| self.has_other_class(wanted, claim));
+        let other = self.claims.iter().filter(|(_, claim)| has_other_class(&wanted.volumes, claim));
         other.map(|(pod, _)| *pod).filter(|pod| pod.ordinal < wanted.replicas)
     }
 

@@ -2,8 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::PostParams;
-use kube::{Api, Client, ResourceExt as _};
+use kube::{Client, ResourceExt as _};
 use outrigger_proto::v1::StagePreviousRequest;
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::backup::missing_choice;
@@ -11,14 +10,14 @@ use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_resources::cluster::plan::RecoveryStep;
 use outrigger_resources::cluster::recovery::{self, Record, Recovery, Stage, Verification};
 use outrigger_resources::cluster::register;
+use outrigger_resources::crd::RaftCluster;
 use outrigger_resources::crd::restore::OnRestore;
-use outrigger_resources::crd::{RaftCluster, RaftClusterStatus};
 
 use super::execute::Executor;
 use super::tools::Tools;
 use crate::controller::backup::verification;
 use crate::controller::objects::apply::Obstacle;
-use crate::controller::objects::errors::{Doing as _, PassError};
+use crate::controller::objects::errors::PassError;
 use crate::controller::objects::{events, status};
 use crate::controller::observed::observe::Objects;
 
@@ -59,14 +58,14 @@ impl Executor<'_> {
         clients: Option<&AdminClients>,
     ) -> Result<Vec<Obstacle>, PassError> {
         let refusal = match step {
-            RecoveryStep::Record(record) => store(tools, live, *record).await?,
+            RecoveryStep::Record(record) => store(tools, live, *record).await.map(|()| None)?,
             RecoveryStep::Verify { backup, refusal } => {
                 match verification::start(self.client, &tools.settings, &live, &backup).await? {
                     Some(problem) => {
                         let message = format!(
                             "the backup {backup} cannot be verified, so no pod was stopped: {problem}"
                         );
-                        store(tools, live, Record { message, ..*refusal }).await?
+                        store(tools, live, Record { message, ..*refusal }).await.map(|()| None)?
                     }
                     None => None,
                 }
@@ -93,13 +92,12 @@ impl Executor<'_> {
     }
 }
 
-/// Writes the record; returns why it cannot be stored, if it cannot.
-async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<Option<String>, PassError> {
+/// Writes the record.
+async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<(), PassError> {
     let (client, before) = (&tools.client, live.status.clone().unwrap_or_default());
     let is_request = i64::from(record.attempt) == i64::from(recovery::next_attempt(&live));
     let starts = is_request && record.stage == Stage::Stopping;
     let verified = record.backup.clone().filter(|_| is_request);
-    let excludes = record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty());
     let mut notes = Vec::new();
     if let Some(backup) = verified.as_ref().filter(|_| starts)
         && let Some(result) = verification::result(client, &live, backup).await?
@@ -113,31 +111,13 @@ async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<O
         next.cluster_id.clone_from(&next.founding.cluster_id);
     }
     next.recovery = Some(recovery::to_status(record, Time(Timestamp::now())));
-    if starts && excludes && !keeps_exclusions(client, &live, &next).await? {
-        let problem = "the RaftCluster CRD has no status.recovery.onRestore, so the recovery would exclude no keys: update the CRD";
-        return Ok(Some(problem.to_owned()));
-    }
     notes.extend(events::risks(&live.spec, &before, &next));
     status::write(client, live.clone(), next).await?;
     tools.teller.tell(&live, notes).await;
     if let Some(backup) = verified {
         verification::driver(client, &live, &backup).delete().await?;
     }
-    Ok(None)
-}
-
-/// The API server silently drops the fields that an older CRD does not have.
-async fn keeps_exclusions(
-    client: &Client,
-    live: &RaftCluster,
-    next: &RaftClusterStatus,
-) -> Result<bool, PassError> {
-    let (namespace, name) = (live.namespace().unwrap_or_default(), live.name_any());
-    let api: Api<RaftCluster> = Api::namespaced(client.clone(), &namespace);
-    let changed = RaftCluster { status: Some(next.clone()), ..live.clone() };
-    let tried = api.replace_status(&name, &PostParams { dry_run: true, field_manager: None }, &changed).await;
-    let tried = tried.doing(|| format!("writing the status of RaftCluster {namespace}/{name}"))?;
-    Ok(recovery::stored(&tried).is_some_and(|stored| stored.on_restore.is_some()))
+    Ok(())
 }
 
 #[cfg(test)]

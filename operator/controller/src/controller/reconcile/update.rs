@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::admin_client::AdminError;
-use outrigger_resources::cluster::ids::{ClusterName, PodId};
+use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{
     self, ImageChange, PodPatch, REVISION_LABEL, Recreate, Restart,
 };
@@ -33,12 +33,11 @@ impl Executor<'_> {
     /// `announce` is awaited only before a patch that restarts the sidecar.
     pub(crate) async fn update(
         &self,
-        name: &ClusterName,
         pod: PodId,
         announce: impl Future<Output = Result<(), AdminError>>,
     ) -> Result<Option<Note>, PassError> {
         let Some(live) = self.observed.pods.get(&pod) else { return Ok(None) };
-        let reason = match self.update_in_place(name, live, announce).await {
+        let reason = match self.update_in_place(live, announce).await {
             Ok(text) => return Ok(Some(events::updated_in_place(text))),
             Err(NotPatched::Failed(error)) => return Err(error),
             Err(NotPatched::Recreate(reason)) => reason,
@@ -51,7 +50,6 @@ impl Executor<'_> {
     /// Patches the pod, and returns the text of the Event.
     async fn update_in_place(
         &self,
-        name: &ClusterName,
         pod: &Pod,
         announce: impl Future<Output = Result<(), AdminError>>,
     ) -> Result<String, NotPatched> {
@@ -65,7 +63,7 @@ impl Executor<'_> {
         // A pod that has the current revision is outdated in something that no revision records.
         let old = pod.labels().get(REVISION_LABEL).filter(|old| *old != revision);
         let old = self.revision(old.ok_or(Recreate::TemplateChanged)?).await?;
-        let change = ImageChange::between(old, self.revision(revision).await?, name)?;
+        let change = ImageChange::between(old, self.revision(revision).await?)?;
         let mut patch = PodPatch { revision, image: None, restarts_at: None };
         if change.from != change.to {
             in_place::container_id(pod).ok_or(Recreate::NotStarted)?;

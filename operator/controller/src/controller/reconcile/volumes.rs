@@ -9,13 +9,13 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions, PropagationPolicy};
 use kube::{Api, ResourceExt as _};
-use outrigger_resources::cluster::build::{DATA_VOLUME, INSTANCE_LABEL};
+use outrigger_resources::cluster::build::DATA_VOLUME;
 use outrigger_resources::cluster::claim_metadata;
-use outrigger_resources::cluster::claim_templates::Drift;
+use outrigger_resources::cluster::claim_templates::{Drift, has_other_class};
 use outrigger_resources::cluster::ids::{PodId, Pool};
 use outrigger_resources::cluster::validate::Wanted;
 use outrigger_resources::cluster::volumes::{
-    Growth, growth, is_kept, is_prunable, is_scaled_down, is_unbound, owners, still_growing, template_size,
+    Growth, growth, is_kept, is_scaled_down, is_unbound, owners, still_growing, template_size,
 };
 use outrigger_resources::crd::{DeletionPolicy, Metadata};
 use serde_json::{Value, json};
@@ -118,12 +118,6 @@ impl<'a> Executor<'a> {
         if self.observed.is_set_foreign(wanted) {
             return Ok(Tended::default());
         }
-        for claim in self.observed.claims.values() {
-            if is_prunable(claim, wanted) {
-                let patch = json!({"metadata": {"labels": {INSTANCE_LABEL: null}}});
-                self.patch_claim(&claim.name_any(), patch, "removing a label from").await?;
-            }
-        }
         let mut tended = Tended::default();
         self.adopt(wanted, &mut tended).await?;
         self.mark_scaled_down(wanted, &mut tended).await?;
@@ -164,7 +158,7 @@ impl<'a> Executor<'a> {
 
     fn sidecars(&self, wanted: &'a Wanted) -> Family<'a> {
         let claims = self.observed.claims.iter().map(|(pod, claim)| (*pod, claim));
-        let (outdated, current) = claims.partition(|(_, claim)| self.observed.has_other_class(wanted, claim));
+        let (outdated, current) = claims.partition(|(_, claim)| has_other_class(&wanted.volumes, claim));
         Family {
             template: DATA_VOLUME,
             size: &wanted.storage_size,

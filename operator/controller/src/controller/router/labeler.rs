@@ -123,7 +123,7 @@ impl Labeler<'_> {
             Leader::Pod(pod) => self.target.cluster.name.pod_id(pod),
             Leader::Nobody | Leader::Unknown | Leader::Arbiter => None,
             // Without a quorum no other leader can be elected, so the label stays where it is.
-            Leader::Pending | Leader::Unconfirmed | Leader::Unsupported => return None,
+            Leader::Pending | Leader::Unconfirmed => return None,
         };
         Some(Answer { source: self.target.source(), version: reported.version, leader })
     }

@@ -8,9 +8,8 @@ use futures::StreamExt as _;
 use futures::stream::select_all;
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::cluster::ids::PodId;
-use outrigger_resources::cluster::leader_service::reports::{Failure, Leader, Reports};
+use outrigger_resources::cluster::leader_service::reports::{Leader, Reports, Unavailable};
 use tokio::sync::{Notify, watch};
-use tonic::Code;
 
 use super::target::Target;
 
@@ -74,11 +73,7 @@ impl Listener<'_> {
     }
 }
 
-fn failure(error: &AdminError) -> Failure {
+fn failure(error: &AdminError) -> Unavailable {
     tracing::debug!(%error, "a leader stream has ended");
-    if matches!(error, AdminError::Failed { code: Code::Unimplemented, .. }) {
-        Failure::Unsupported
-    } else {
-        Failure::Unavailable
-    }
+    Unavailable
 }

@@ -39,9 +39,6 @@ pub(crate) use self::index::{UserIndex, watch_users};
 use self::round::Round;
 use crate::controller::objects::events::{Note, Teller};
 
-/// The feature level that users and roles need.
-const AUTH_LEVEL: u32 = 2;
-
 /// What is remembered about one cluster's users. Losing it only causes another round.
 #[derive(Debug, Default)]
 pub(crate) struct UsersMemory(Option<Round>);
@@ -71,8 +68,6 @@ pub(crate) struct AuthRequest<'a> {
     pub(crate) writes: bool,
     /// `None` before the bootstrap, during hibernation, and without a leader.
     pub(crate) leader: Option<(&'a AdminClients, Callee)>,
-    /// The leader's feature level.
-    pub(crate) feature_level: u32,
     /// `None` without `spec.tls`, and while its CA cannot be stored.
     pub(crate) issuer: Option<&'a ClientIssuer>,
     /// The `ca.crt` of users' Secrets.
@@ -82,7 +77,7 @@ pub(crate) struct AuthRequest<'a> {
 impl AuthRequest<'_> {
     /// The leader's Auth service, if the cluster has one.
     fn api(&self) -> Option<AuthApi<'_>> {
-        let (clients, at) = self.leader.as_ref().filter(|_| self.feature_level >= AUTH_LEVEL)?;
+        let (clients, at) = self.leader.as_ref()?;
         Some(AuthApi { clients, at })
     }
 
@@ -95,17 +90,7 @@ impl AuthRequest<'_> {
                 format!("RaftCluster {name} is paused or has an invalid spec"),
             )),
             Some(api) => Ok(api),
-            None if self.leader.is_none() => {
-                Err(Verdict::no(Reason::WaitingForLeader, format!("RaftCluster {name} has no leader")))
-            }
-            None => {
-                let message = format!(
-                    "users need feature level {AUTH_LEVEL}, and RaftCluster {name} is at level {}: run the current sidecar \
-                     image on all members; the level rises 10 minutes after the last one is updated",
-                    self.feature_level
-                );
-                Err(Verdict::no(Reason::FeatureLevelTooLow, message))
-            }
+            None => Err(Verdict::no(Reason::WaitingForLeader, format!("RaftCluster {name} has no leader"))),
         }
     }
 

@@ -31,7 +31,6 @@ struct World {
     cluster: RaftCluster,
     goal: AuthGoal,
     pods: PodAuth,
-    feature_level: u32,
     user: &'static str,
     index: UserIndex,
     memory: UsersMemory,
@@ -51,7 +50,6 @@ impl World {
             cluster,
             goal,
             pods: PodAuth::default(),
-            feature_level: AUTH_LEVEL,
             user: "billing",
             index: UserIndex::default(),
             memory: UsersMemory::default(),
@@ -106,7 +104,6 @@ impl World {
             pods: self.pods.clone(),
             writes: !wanted.paused,
             leader: Some((&self.leader.0, self.leader.1.clone())),
-            feature_level: self.feature_level,
             issuer,
             server_ca: issuer.map(|_| "the CA"),
         };
@@ -150,9 +147,6 @@ fn secured() -> Value {
 #[tokio::test]
 async fn auth_follows_the_spec_and_needs_no_raft_user_crd() {
     let mut world = World::new(secured(), AuthGoal::Enable).await;
-    world.feature_level = 1;
-    assert_eq!(world.reconcile().await.pending.unwrap().reason.as_str(), "FeatureLevelTooLow");
-    world.feature_level = 2;
     assert_eq!(world.reconcile().await, AuthState { enabled: Some(true), pending: None });
     assert_eq!(world.usernames(), ["app", "root"]);
     assert_eq!(world.take_event(), "AuthEnabled");

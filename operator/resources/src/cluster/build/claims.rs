@@ -34,8 +34,7 @@ pub(super) fn templates(blueprint: Blueprint<'_>) -> Value {
 
 fn sidecar(blueprint: Blueprint<'_>) -> Value {
     let wanted = blueprint.wanted;
-    let mut labels = labels::of_claims(blueprint.name(), blueprint.exposure.default_access);
-    labels.extend(blueprint.defaults.labels());
+    let labels = labels::of_claims(blueprint.name(), blueprint.exposure.default_access);
     let mut spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": wanted.storage_size}}});
     if let (Some(class), Value::Object(spec)) = (&wanted.volumes.sidecar_class, &mut spec) {
         spec.insert("storageClassName".to_owned(), json!(class));

@@ -190,7 +190,6 @@ pub(super) fn pod(blueprint: JobBlueprint<'_>) -> Value {
     let image = spec.sidecar.image.as_deref().unwrap_or(&settings.sidecar_image);
     let mut command = blueprint.command.clone();
     job_store::add_flags(store, &mut command);
-    // Older images reject these flags in `backup fetch`.
     if !blueprint.is_fetch() {
         command.flag(Flag::TLS_DIR, TLS_PATH);
         command.flag(Flag::WORK_DIR, WORK_PATH);

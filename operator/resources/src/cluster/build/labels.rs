@@ -29,8 +29,6 @@ pub const SIDECAR_READY_LABEL: &str = "outrigger.dev/sidecar-ready";
 /// On an application's PVC: the name of its template. The sidecars' PVCs do not have it.
 pub const TEMPLATE_LABEL: &str = "outrigger.dev/claim-template";
 /// On a claim template and its PVCs: a hash of the settings that the operator asked for, except the size.
-///
-/// It is a label because an earlier operator, after a rollback, keeps a claim template's labels but not its annotations.
 pub const CLAIM_SPEC_LABEL: &str = "outrigger.dev/claim-spec";
 /// On a claim: the cluster whose data is on the volume.
 pub const CLUSTER_ANNOTATION: &str = "outrigger.dev/cluster-id";

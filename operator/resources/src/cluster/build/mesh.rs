@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Blueprint, Defaults, HTTP_PORT, PEER_PORT};
+use super::{Blueprint, HTTP_PORT, PEER_PORT};
 
 const ISTIO_NATIVE_SIDECAR: &str = "sidecar.istio.io/nativeSidecar";
 const ISTIO_INBOUND: &str = "traffic.sidecar.istio.io/excludeInboundPorts";
@@ -21,12 +21,6 @@ pub(super) fn annotate(annotations: &mut Value, blueprint: Blueprint<'_>) {
     let inbound: &[u16] =
         if blueprint.wanted.gates_readiness { &[PEER_PORT] } else { &[PEER_PORT, HTTP_PORT] };
     let istio = [(ISTIO_INBOUND, inbound), (ISTIO_OUTBOUND, outbound)];
-    if blueprint.defaults < Defaults::MeshAnnotations {
-        for (key, ports) in istio {
-            annotations.entry(key).or_insert_with(|| json!(with_ports("", ports)));
-        }
-        return;
-    }
     // Istio sends the sidecar's startup probe through its proxy, and no regular container starts before that probe passes.
     annotations.entry(ISTIO_NATIVE_SIDECAR).or_insert_with(|| json!("true"));
     for (key, ports) in istio.into_iter().chain([(LINKERD_INBOUND, inbound), (LINKERD_OUTBOUND, outbound)]) {

@@ -9,7 +9,6 @@ pub mod archiver;
 pub mod claims;
 mod client_port;
 mod config_map;
-mod defaults;
 mod env;
 pub mod job;
 mod job_metadata;
@@ -34,7 +33,6 @@ use serde_json::Value;
 
 pub use self::arbiter::arbiter_set;
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
-pub use self::defaults::Defaults;
 pub use self::labels::{
     ARBITER_LABEL, CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL,
     GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL, OPERATOR_LABEL,
@@ -43,8 +41,8 @@ pub use self::labels::{
 pub(super) use self::labels::{MEMBER_LABEL, NAMESPACE_LABEL};
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
-pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR, keeps_old_singleton_template};
-pub(super) use self::pod::{has_files, upgrade_default_spread};
+pub(super) use self::pod::has_files;
+pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR};
 pub use self::secrets::secret;
 use super::budget::Needed;
 use super::ids::{ClusterId, ClusterName, Pool};
@@ -90,10 +88,6 @@ pub struct Blueprint<'a> {
     pub needed: Needed,
     /// How many voters have a ready sidecar, if the pods' readiness does not include their sidecars'.
     pub ready_voters: Option<u8>,
-    /// The defaults that the cluster was created with.
-    pub defaults: Defaults,
-    /// See [`keeps_old_singleton_template`].
-    pub keeps_old_singleton_template: bool,
     /// A replaced cluster that a kept PVC names. It stays retired even if `status.recovery` is lost.
     pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.

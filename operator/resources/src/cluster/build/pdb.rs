@@ -6,7 +6,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::{Blueprint, Budget, Defaults, budget_name, labels};
+use super::{Blueprint, Budget, budget_name, labels};
 use crate::cluster::budget::Needed;
 use crate::cluster::ids::Pool;
 
@@ -45,9 +45,7 @@ pub(super) fn budget(blueprint: Blueprint<'_>) -> Budget {
     }))
 }
 
-/// Whether the application has state or a leader of its own, whose replicas may be fewer than a quorum. Older clusters keep their budget.
+/// Whether the application has state or a leader of its own, whose replicas may be fewer than a quorum.
 fn is_one_at_a_time(blueprint: Blueprint<'_>) -> bool {
-    let is_stateful =
-        !blueprint.wanted.volumes.templates.is_empty() || blueprint.wanted.leader_service.is_some();
-    is_stateful && blueprint.defaults >= Defaults::SidecarSizing
+    !blueprint.wanted.volumes.templates.is_empty() || blueprint.wanted.leader_service.is_some()
 }

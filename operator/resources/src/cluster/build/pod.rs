@@ -11,15 +11,14 @@ use outrigger_settings::flags;
 use outrigger_settings::pod::{NAME_VARIABLE, PEER_TLS_PATH};
 use serde_json::{Map, Value, json};
 
+pub use self::singleton::PROGRAM_VERSION_ANNOTATION;
 pub(crate) use self::singleton::has_files;
-pub use self::singleton::{PROGRAM_VERSION_ANNOTATION, keeps_old_singleton_template};
 use super::client_port::{self, PortFlags};
 use super::{
-    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, Defaults, HTTP_PORT, PEER_PORT, Settings, env,
-    labels, mesh, peer_tls_name,
+    APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels, mesh,
+    peer_tls_name,
 };
 use crate::cluster::ids::ClusterName;
-use crate::cluster::memory::pinned_client_limits;
 use crate::cluster::placement::ZONE_LABEL;
 
 /// The sidecar's container.
@@ -44,9 +43,9 @@ const DEFAULT_GRACE_SECONDS: i64 = 30;
 /// What the sidecar gets in addition to the user's grace period, in seconds: it is stopped only after the application has ended.
 const SIDECAR_GRACE_SECONDS: i64 = 10;
 
-/// The default CPU request of a new cluster's sidecar.
+/// The default CPU request of a sidecar.
 const DEFAULT_CPU: &str = "50m";
-/// The default memory request of a new cluster's sidecar: what it needs besides the key space.
+/// The default memory request of a sidecar: what it needs besides the key space.
 const DEFAULT_MEMORY: &str = "128Mi";
 
 /// The user's template with the sidecar, its volumes and the labels that select it.
@@ -109,9 +108,7 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         {
             prepend(container, "env", owner);
         }
-        if !blueprint.keeps_old_singleton_template {
-            singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
-        }
+        singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
     }
     template
 }
@@ -156,22 +153,6 @@ fn spread(spec: &mut Value, name: &ClusterName) {
 pub(super) fn prefer_apart(selector: &Value) -> Value {
     let apart = |key: &str, weight: u8| json!({"weight": weight, "podAffinityTerm": {"topologyKey": key, "labelSelector": selector}});
     json!({"preferredDuringSchedulingIgnoredDuringExecution": [apart(NODE_LABEL, 100), apart(ZONE_LABEL, 50)]})
-}
-
-/// Replaces the default spread of release 696bd0b with today's.
-///
-/// Both are only preferences for the scheduler, so the difference is no reason to recreate a running pod.
-pub(crate) fn upgrade_default_spread(spec: &mut Value, name: &ClusterName) {
-    let members = json!({"matchLabels": labels::matching(name)});
-    let over = |key: &str| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": members});
-    let released = json!([over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]);
-    if spec.get("topologySpreadConstraints") == Some(&released)
-        && spec.pointer("/affinity/podAntiAffinity").is_none()
-        && let Value::Object(fields) = spec
-    {
-        fields.remove("topologySpreadConstraints");
-        spread(spec, name);
-    }
 }
 
 fn sidecar(blueprint: Blueprint<'_>) -> Value {
@@ -226,10 +207,6 @@ fn sidecar(blueprint: Blueprint<'_>) -> Value {
     }
     if let Some(Value::Array(variables)) = container.get_mut("env") {
         let variable = |(name, value): (&str, String)| json!({"name": name, "value": value});
-        if blueprint.defaults < Defaults::SidecarSizing {
-            variables
-                .extend(pinned_client_limits(blueprint.spec, blueprint.wanted).into_iter().map(variable));
-        }
         variables.extend(files_owner(blueprint));
         variables.extend(sidecar.env.iter().map(|variable| json!(variable)));
         let recorded = &blueprint.wanted.recovery_variables;
@@ -245,8 +222,7 @@ fn resources(blueprint: Blueprint<'_>) -> Option<Value> {
     let has_pod_level = blueprint.spec.template.pointer("/spec/resources").is_some_and(Value::is_object);
     match &blueprint.spec.sidecar.resources {
         Some(resources) => Some(json!(resources)),
-        None => (blueprint.defaults >= Defaults::Requests && !has_pod_level)
-            .then(|| json!({"requests": {"cpu": DEFAULT_CPU, "memory": DEFAULT_MEMORY}})),
+        None => (!has_pod_level).then(|| json!({"requests": {"cpu": DEFAULT_CPU, "memory": DEFAULT_MEMORY}})),
     }
 }
 

@@ -29,11 +29,5 @@ pub(super) fn stateful_set(blueprint: Blueprint<'_>) -> Value {
     {
         spec.insert("minReadySeconds".to_owned(), json!(seconds));
     }
-    if let Some(singleton) =
-        blueprint.wanted.singleton.as_ref().filter(|_| blueprint.keeps_old_singleton_template)
-    {
-        let annotations = pod::object(pod::object(&mut set, "metadata"), "annotations");
-        pod::set(annotations, pod::PROGRAM_VERSION_ANNOTATION, json!(singleton.version));
-    }
     set
 }

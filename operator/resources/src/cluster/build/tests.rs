@@ -65,8 +65,6 @@ fn changed(
     let needed = if pods > 1 { Needed::AtLeast(pods / 2 + 1) } else { Needed::None };
     let mut blueprint = Blueprint {
         ready_voters: None,
-        defaults: Defaults::Original,
-        keeps_old_singleton_template: false,
         kept_cluster: None,
         arbiters: 0,
         claim_templates: None,

@@ -8,7 +8,7 @@ fn revision(image: &str) -> Value {
 }
 
 fn compare(old: Value, new: Value) -> Result<ImageChange, Recreate> {
-    ImageChange::between(old, new, &ClusterName("orders".into()))
+    ImageChange::between(old, new)
 }
 
 fn change() -> ImageChange {

@@ -32,12 +32,6 @@ pub fn verdict(routing: Routing<'_>) -> Option<Verdict> {
             Reason::LeaderUnconfirmed,
             format!("no voter is reachable and has a quorum; {unchanged}"),
         ),
-        (Leader::Unsupported, _) => Verdict::no(
-            Reason::LeaderServiceUnsupported,
-            format!(
-                "the sidecars are too old for spec.leaderService: update or remove spec.sidecar.image; {unchanged}"
-            ),
-        ),
         (Leader::Pod(_) | Leader::Arbiter | Leader::Nobody | Leader::Unknown, Some(error)) => {
             Verdict::no(Reason::LabelFailed, format!("{error}; {unchanged}"))
         }
@@ -85,7 +79,6 @@ mod tests {
             (Leader::Nobody, true, None, "NoLeaderKey"),
             (Leader::Unknown, true, None, "LeaderNotAPod"),
             (Leader::Unconfirmed, true, None, "LeaderUnconfirmed"),
-            (Leader::Unsupported, true, None, "LeaderServiceUnsupported"),
         ] {
             let verdict =
                 verdict(Routing { service: &service, is_ready, leader: &leader, label_error }).unwrap();

@@ -22,25 +22,18 @@ pub enum Leader {
     Unknown,
     /// No member is reachable and has a quorum.
     Unconfirmed,
-    /// No member answers, and at least one is too old to.
-    Unsupported,
 }
 
-/// Why a member's stream has ended.
+/// A member's stream has ended: it is unreachable, frozen or without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// The member is unreachable, frozen or without a quorum.
-    Unavailable,
-    /// Its sidecar does not have the call.
-    Unsupported,
-}
+pub struct Unavailable;
 
 /// The state of all streams for one request.
 #[derive(Debug, Default)]
 pub struct Reports {
     newest: WatchLeaderResponse,
     /// By pod: the outcome of its last message, or `None` before the first.
-    streams: BTreeMap<String, Option<Result<(), Failure>>>,
+    streams: BTreeMap<String, Option<Result<(), Unavailable>>>,
 }
 
 impl Reports {
@@ -54,7 +47,7 @@ impl Reports {
     }
 
     /// Records a pod's response or failure.
-    pub fn record(&mut self, pod: String, outcome: Result<WatchLeaderResponse, Failure>) {
+    pub fn record(&mut self, pod: String, outcome: Result<WatchLeaderResponse, Unavailable>) {
         let outcome = outcome.map(|response| {
             if response.version >= self.newest.version {
                 self.newest = response;
@@ -81,8 +74,6 @@ impl Reports {
             }
         } else if any(None) {
             Leader::Pending
-        } else if any(Some(Err(Failure::Unsupported))) {
-            Leader::Unsupported
         } else {
             Leader::Unconfirmed
         }
@@ -107,7 +98,7 @@ mod tests {
     fn a_late_response_does_not_move_the_leader_back() {
         let mut reports = reports();
         reports.record("b".into(), Ok(response(8, "b")));
-        reports.record("b".into(), Err(Failure::Unavailable));
+        reports.record("b".into(), Err(Unavailable));
         reports.expect(["a".to_owned()]);
         reports.record("a".into(), Ok(response(7, "a")));
         assert_eq!((reports.leader(), reports.version()), (Leader::Pod("b".into()), 8));
@@ -120,13 +111,11 @@ mod tests {
     #[test]
     fn one_member_with_a_quorum_is_enough_and_necessary() {
         let mut reports = reports();
-        reports.record("a".into(), Err(Failure::Unsupported));
+        reports.record("a".into(), Err(Unavailable));
         assert_eq!(reports.leader(), Leader::Pending);
         reports.record("b".into(), Ok(response(1, "a")));
         assert_eq!(reports.leader(), Leader::Pod("a".into()));
-        reports.record("b".into(), Err(Failure::Unavailable));
-        assert_eq!(reports.leader(), Leader::Unsupported);
-        reports.record("a".into(), Err(Failure::Unavailable));
+        reports.record("b".into(), Err(Unavailable));
         assert_eq!(reports.leader(), Leader::Unconfirmed);
         reports.expect([]);
         assert_eq!(reports.leader(), Leader::Unconfirmed);

@@ -87,8 +87,6 @@ impl World {
         let children = children(Blueprint {
             arbiters: 0,
             ready_voters: None,
-            defaults: crate::cluster::build::Defaults::Original,
-            keeps_old_singleton_template: false,
             kept_cluster: None,
             wanted: &self.wanted(),
             spec: &self.cluster.spec,
@@ -225,31 +223,6 @@ fn each_setting_becomes_its_flag() {
     ] {
         let children = World::new(spec.clone(), AccessScope::Namespace).apply();
         assert_eq!(has_flag(&children, flag), expected, "{spec}: {flag}");
-    }
-}
-
-#[test]
-fn in_an_older_cluster_a_memory_limit_lowers_the_client_limits_that_the_spec_does_not_set() {
-    let (connections, streams) = ("OUTRIGGER_MAX_CLIENT_CONNECTIONS", "OUTRIGGER_MAX_WATCH_STREAMS");
-    let limited = |memory: &str, clients: Value| json!({"sidecar": {"resources": {"limits": {"memory": memory}}}, "clients": clients});
-    for (spec, expected) in [
-        (json!({}), vec![]),
-        (limited("1151Mi", json!({})), vec![]),
-        (limited("1152Mi", json!({})), vec![(connections, "1024"), (streams, "3072")]),
-        (limited("2Gi", json!({})), vec![(connections, "1024"), (streams, "3072")]),
-        (limited("3Gi", json!({})), vec![(connections, "6640"), (streams, "16575")]),
-        (limited("3Gi", json!({"maxWatchStreams": 3072})), vec![]),
-        (limited("3Gi", json!({"maxConnections": 16384})), vec![(streams, "3584")]),
-        (limited("4779Mi", json!({})), vec![]),
-    ] {
-        let set = World::new(spec.clone(), AccessScope::Namespace).apply().stateful_set;
-        let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
-        let found: Vec<_> = variables
-            .iter()
-            .filter_map(|variable| variable["name"].as_str().zip(variable["value"].as_str()))
-            .filter(|(name, _)| name.starts_with("OUTRIGGER_MAX_"))
-            .collect();
-        assert_eq!(found, expected, "{spec}");
     }
 }
 
@@ -511,12 +484,12 @@ fn the_auth_condition_is_true_only_if_a_leader_said_so() {
         (json!({}), None, true, Some((true, "AuthEnabled"))),
         (secured(), None, false, Some((false, "WaitingForLeader"))),
         (secured(), None, true, Some((true, "AuthEnabled"))),
-        (secured(), Some(false), true, Some((false, "FeatureLevelTooLow"))),
-        (disabled.clone(), Some(true), true, Some((true, "FeatureLevelTooLow"))),
+        (secured(), Some(false), true, Some((false, "SyncFailed"))),
+        (disabled.clone(), Some(true), true, Some((true, "SyncFailed"))),
         (disabled, Some(false), true, Some((false, "AuthDisabled"))),
     ] {
         let world = World::running(spec.clone());
-        let pending = enabled.map(|_| Pending { reason: Reason::FeatureLevelTooLow, message: String::new() });
+        let pending = enabled.map(|_| Pending { reason: Reason::SyncFailed, message: String::new() });
         let verdict =
             world.posture().auth_enabled(&world.wanted(), &AuthState { enabled, pending }, was_enabled);
         assert_eq!(

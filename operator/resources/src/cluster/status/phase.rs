@@ -85,6 +85,7 @@ fn of_wait(wait: &Wait, counts: &Counts<'_>) -> Phase {
         {
             Phase::Healthy
         }
+        Wait::ColdUpgradeNeeded { .. } => Phase::Stalled,
         Wait::Paused
         | Wait::Hibernated
         | Wait::Staging { .. }

@@ -43,7 +43,7 @@ async fn create_job(api: &FakeApi, live: &RaftCluster) -> String {
         None
     );
     let found = source(&live.spec.bootstrap.as_ref().unwrap().restore_from, None).unwrap();
-    format!("{JOBS}/{}", restore_name::current(&wanted.name, &found, member))
+    format!("{JOBS}/{}", job_name(&wanted.name, &found, member))
 }
 
 #[test]
@@ -221,31 +221,19 @@ async fn a_job_rejected_by_a_limit_range_is_recreated_after_the_quota_is_lowered
 }
 
 #[tokio::test]
-async fn the_job_of_each_release_is_adopted_until_the_source_changes() {
-    let (live, mut edited) = (cluster(false), cluster(false));
+async fn a_job_counts_only_until_the_source_changes() {
+    let (api, live, mut edited) = (FakeApi::default(), cluster(false), cluster(false));
     edited.spec.bootstrap.as_mut().unwrap().restore_from.identity_secret = Some("key".to_owned());
     let pods = fixture::facts(3, Founding::Staging, fixture::empty).pods;
-    for name in ["orders-restore-d3a47a05", "orders-restore-ce5f9dbb", "orders-restore-4b996686"] {
-        let (api, released) = (FakeApi::default(), format!("{JOBS}/{name}"));
-        for kind in ["pods", "events"] {
-            api.put(&format!("/api/v1/namespaces/shop/{kind}"), json!({"metadata": {}, "items": []}));
-        }
-        let path = create_job(&api, &live).await;
-        let mut job = api.get(&path).unwrap();
-        job["metadata"]["name"] = json!(name);
-        api.remove(&path);
-        api.put(&released, job);
-        let state = async |live: &RaftCluster| {
-            let restore =
-                wanted(&api.client(), (live, &validate(live).unwrap()), &Founding::Staging, &pods).await;
-            restore.unwrap().unwrap().staging
-        };
-        assert_eq!(state(&live).await, Staging::Running(fixture::member(0)), "{name}");
-        assert_eq!(state(&edited).await, Staging::Idle, "{name}");
-
-        // A retry deletes the adopted Job first, so that there is never a second one.
-        create_job(&api, &live).await;
-        assert!(api.list(JOBS).is_empty(), "{name}");
-        assert!(api.get(&create_job(&api, &live).await).is_some(), "{name}");
+    for kind in ["pods", "events"] {
+        api.put(&format!("/api/v1/namespaces/shop/{kind}"), json!({"metadata": {}, "items": []}));
     }
+    create_job(&api, &live).await;
+    let state = async |live: &RaftCluster| {
+        let restore =
+            wanted(&api.client(), (live, &validate(live).unwrap()), &Founding::Staging, &pods).await;
+        restore.unwrap().unwrap().staging
+    };
+    assert_eq!(state(&live).await, Staging::Running(fixture::member(0)));
+    assert_eq!(state(&edited).await, Staging::Idle);
 }

@@ -85,7 +85,7 @@ fn the_kubelet_warning_is_part_of_containers_failing() {
             ..Observed::default()
         };
         let (mut status, mut findings) = (previous.clone(), Findings::default());
-        find(&mut findings, &[&observed], None, now());
+        find(&mut findings, &[&observed], 0, now());
         findings.write(&mut status, context);
         assert_eq!(status.conditions[0].type_, "ContainersFailing");
         assert!(status.conditions[0].message.ends_with(expected), "{:?}", status.conditions);
@@ -99,34 +99,9 @@ fn an_init_container_that_is_done_is_no_trouble() {
 }
 
 #[test]
-fn a_limit_below_the_need_is_told_before_anybody_is_killed() {
-    let limited = |limit: &str| too_small(&pod(limit, &json!({"running": {}}), &json!({})), None);
-    let said = limited("64Mi").unwrap();
-    assert!(said.contains("is 64Mi") && said.contains("1800Mi"), "{said}");
-    assert!(limited("1799Mi").is_some());
-    assert_eq!(limited("1800Mi"), None);
-    assert_eq!(limited("2Gi"), None);
-}
-
-#[test]
-fn a_pod_level_limit_needs_a_sidecar_limit_beside_an_application() {
-    let message = |spec: Value| {
-        let mut pod = json!({"metadata": {}, "spec": spec});
-        pod["spec"]["resources"] = json!({"limits": {"memory": "4Gi"}});
-        too_small(&serde_json::from_value(pod).unwrap(), Some(0))
-    };
-    let mut sidecar = json!({"name": SIDECAR, "args": ["--quota-bytes=536870912"]});
-    let shared = message(json!({"initContainers": [sidecar], "containers": [{"name": "app"}]})).unwrap();
-    assert!(shared.contains("the whole pod's 4Gi"), "{shared}");
-    assert_eq!(message(json!({"containers": [sidecar]})), None);
-    sidecar["resources"] = json!({"limits": {"memory": "512Mi"}});
-    assert_eq!(message(json!({"initContainers": [sidecar], "containers": [{"name": "app"}]})), None);
-}
-
-#[test]
-fn from_level_2_the_limit_must_cover_the_keys_in_memory_and_not_the_quota() {
+fn the_limit_must_cover_the_keys_in_memory_and_not_the_quota() {
     let limited = |limit: &str, keyspace_mib: u64| {
-        too_small(&pod(limit, &json!({"running": {}}), &json!({})), Some(keyspace_mib << 20))
+        too_small(&pod(limit, &json!({"running": {}}), &json!({})), keyspace_mib << 20)
     };
     assert_eq!((limited("128Mi", 0), limited("128Mi", 4), limited("512Mi", 196)), (None, None, None));
     assert!(limited("64Mi", 0).unwrap().contains("is 64Mi, and it may need 128Mi with its data"));
@@ -151,7 +126,7 @@ fn the_memory_limit_must_cover_the_client_limits_that_the_pod_sets() {
         let args = ["--quota-bytes=536870912", flag];
         let sidecar = json!({"name": SIDECAR, "args": args, "env": variables, "resources": {"limits": {"memory": "2Gi"}}});
         let pod = serde_json::from_value(json!({"metadata": {}, "spec": {"containers": [sidecar]}})).unwrap();
-        let message = too_small(&pod, Some(0));
+        let message = too_small(&pod, 0);
         assert_eq!(message.is_some(), expected.is_some(), "{message:?}");
         assert!(message.iter().zip(expected).all(|(message, part)| message.contains(part)), "{message:?}");
     }
@@ -175,7 +150,7 @@ fn it_stands_in_the_members_row_and_in_the_conditions_and_goes_with_its_cause() 
     let report = |status: &mut RaftClusterStatus, pod: KubePod| {
         let observed = Observed { pods: [(PodId::main(0), pod)].into(), ..Observed::default() };
         let mut findings = Findings::default();
-        find(&mut findings, &[&observed], None, now());
+        find(&mut findings, &[&observed], 0, now());
         findings.write(status, context);
     };
     let mut status = RaftClusterStatus { members: vec![row(Some("no answer"))], ..previous.clone() };

@@ -50,10 +50,7 @@ pub(super) async fn act(
         }
         Work::Ours(Step::ReplaceVolume { pod, lost_node }) => executor.replace_volume(pod, lost_node).await?,
         Work::Ours(Step::RestartPod { pod }) => {
-            event = executor
-                .update(&facts.name, pod, singleton::announce_restart(snapshot, pod))
-                .await?
-                .unwrap_or(event)
+            event = executor.update(pod, singleton::announce_restart(snapshot, pod)).await?.unwrap_or(event)
         }
         Work::Ours(Step::Stage { pod, member }) => {
             let refused =

@@ -3,7 +3,7 @@
 use outrigger_resources::cluster::budget;
 use outrigger_resources::cluster::build::{self, Blueprint};
 use outrigger_resources::cluster::ids::Pool;
-use outrigger_resources::cluster::plan::{Decision, are_voters_settled};
+use outrigger_resources::cluster::plan::{Decision, are_voters_settled, unsupported};
 use outrigger_resources::cluster::security::{AuthState, Enforcement, Posture};
 use outrigger_resources::cluster::validate::{Part, disables};
 use outrigger_resources::cluster::volumes::{kept_cluster, templates};
@@ -153,14 +153,6 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Bl
         claim_templates: pool.observed.set.as_ref().and_then(templates),
         needed: budget::needed(facts),
         ready_voters: sidecar_readiness::ready_voters(&request.wanted, objects),
-        defaults: build::Defaults::observed(objects.main.set.as_ref(), objects.voter_claims()),
-        keeps_old_singleton_template: request.wanted.singleton.as_ref().is_some_and(|singleton| {
-            build::keeps_old_singleton_template(
-                singleton,
-                objects.main.set.as_ref(),
-                objects.main.pods.values(),
-            )
-        }),
         kept_cluster: kept_cluster(objects.voter_claims(), facts.founding.cluster()),
         exposure: security.posture.exposure,
         gate_rules: &security.posture.gate_rules,
@@ -185,7 +177,8 @@ fn reach(snapshot: &Snapshot<'_>, PoolView { wanted, observed, .. }: PoolView<'_
         && !snapshot.facts.recovery.is_active();
     // The pods of a new cluster wait for their certificate, which cert-manager may still be issuing.
     let keeps_template = disables(&snapshot.errors, Part::PodTemplate)
-        || ((is_leaving || security.lacks_certificate()) && observed.set.is_some());
+        || ((is_leaving || security.lacks_certificate()) && observed.set.is_some())
+        || unsupported::needs_cold_upgrade(&snapshot.facts);
     let Posture { keeps_policy, needs_policy, .. } = security.posture;
     Reach { with_set, keeps_template, keeps_policy, needs_policy }
 }

@@ -62,8 +62,7 @@ pub(super) fn draft(
     }
     storage::write_sizes(&mut status, wanted, &objects.main);
     let keyspace_bytes = facts.all_reports().map(|(_, report)| report.keyspace_memory_bytes).max();
-    // Below level 2, all values are in memory, and a member may run an older sidecar without a memory budget.
-    let keyspace_bytes = (status.feature_level >= Some(2)).then_some(keyspace_bytes.unwrap_or(0));
+    let keyspace_bytes = keyspace_bytes.unwrap_or(0);
     containers::find(findings, &Vec::from_iter(objects.iter()), keyspace_bytes, context.now.0);
     if status.phase != Some(Phase::Recovering) {
         findings.advise(conditions::QUORUM_LOST, quorum_command(wanted));

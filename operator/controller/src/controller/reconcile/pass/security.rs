@@ -84,7 +84,7 @@ async fn list_policies(client: &Client, wanted: &Wanted) -> Result<Option<Vec<Ne
     let mut policies = Vec::new();
     for selector in without_other_clusters(&wanted.name) {
         match api.list(&ListParams::default().labels(&selector)).await {
-            // RBAC rules from an earlier release lack this verb.
+            // RBAC rules that users manage themselves may lack this verb.
             Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {
                 tracing::debug!(namespace, error = status.message, "cannot list NetworkPolicies");
                 return Ok(None);
@@ -118,7 +118,6 @@ pub(super) async fn authenticate(snapshot: &Snapshot<'_>, memory: &mut UsersMemo
         pods: posture.pod_auth(),
         writes,
         leader: peer.clients.as_deref().zip(callee),
-        feature_level: leader.map_or(0, |(_, report)| report.level),
         issuer: tls.issuer.as_ref(),
         server_ca: tls.server_ca.as_deref().filter(|bundle| !bundle.is_empty()),
     };

@@ -8,6 +8,7 @@ use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::cluster::facts::Facts;
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
+use outrigger_resources::cluster::plan::unsupported;
 use outrigger_resources::cluster::singleton::{self, Observed};
 use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::singleton::{ProgramState, SingletonStatus};
@@ -25,12 +26,11 @@ pub(super) async fn observe(
 ) -> Option<SingletonStatus> {
     request.live.spec.singleton.as_ref()?;
     let previous = request.previous.singleton.clone();
-    // An invalid container must not erase which version has worked.
-    let Some(wanted) = &request.wanted.singleton else { return previous };
+    // Neither an invalid container nor sidecars that cannot be asked may erase which version has worked.
+    let wanted = request.wanted.singleton.as_ref().filter(|_| !unsupported::needs_cold_upgrade(facts));
+    let Some(wanted) = wanted else { return previous };
     let response = match ask(objects, clients, facts).await {
         Some(Ok(response)) => Some(response),
-        // Sidecars of 0.3.0 do not have the call.
-        Some(Err(AdminError::Failed { code: tonic::Code::Unimplemented, .. })) => return None,
         Some(Err(error)) => {
             tracing::debug!(%error, "cannot read the singleton's candidates");
             None
@@ -94,7 +94,7 @@ pub(super) async fn announce_restart(snapshot: &Snapshot<'_>, pod: PodId) -> Res
     let (Some(address), Some(clients)) = (address, &security.peer.clients) else { return Ok(()) };
     let at = Callee { pod: facts.name.pod(pod), address };
     let announced = clients.direct_singleton(&at, Directive::ExpectRestart(ExpectRestart {})).await;
-    // An older wrapper takes the long lease unasked, and one that is down has no program to protect.
+    // A wrapper that is down has no program to protect.
     let must_succeed =
         singleton.queue.iter().any(|candidate| candidate.pod == Some(pod) && candidate.program.is_some());
     if must_succeed { announced } else { Ok(()) }

@@ -52,8 +52,6 @@ fn running() -> FakeApi {
         claim_templates: None,
         needed: Needed::None,
         ready_voters: None,
-        defaults: outrigger_resources::cluster::build::Defaults::LATEST,
-        keeps_old_singleton_template: false,
         kept_cluster: None,
         exposure: Exposure::default(),
         gate_rules: &[],
@@ -235,20 +233,6 @@ async fn labelled_pvcs_under_a_foreign_stateful_set_are_neither_owned_nor_resize
     reconcile(&api, &json!({"deletionPolicy": "Delete", "volumeClaimTemplates": [template("data", "8Gi")]}))
         .await;
     assert_eq!(api.writes(), 0);
-}
-
-#[tokio::test]
-async fn an_operator_upgrade_replaces_no_volume() {
-    let wanted = validate(&cluster(&json!({"storage": {"storageClassName": "fast"}}))).unwrap();
-    for (class, expected) in [("fast", 0), ("slow", 1)] {
-        let api = running();
-        let mut set = api.get(SET).unwrap();
-        let template = &mut set["spec"]["volumeClaimTemplates"][0];
-        template["metadata"]["labels"].take();
-        template["spec"]["storageClassName"] = json!(class);
-        api.put(SET, set);
-        assert_eq!(observed(&api, &wanted).await.other_class(&wanted).count(), expected, "{class}");
-    }
 }
 
 #[tokio::test]

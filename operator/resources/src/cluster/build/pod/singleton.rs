@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{self as core, Pod, PodSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::ResourceExt as _;
+use k8s_openapi::api::core::v1 as core;
 use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET, VARIABLE};
 use serde_json::{Value, json};
 
 use super::{CLIENT_PORT, object, prepend, set};
 use crate::cluster::validate::{Action, Files, PreStop, Probe, Route, Singleton};
 
-/// On a pod: the version of its program. On a StatefulSet: the version for which it keeps a pod template of 0.3.0.
+/// On a pod: the version of its program.
 pub const PROGRAM_VERSION_ANNOTATION: &str = "outrigger.dev/program-version";
 
 const VOLUME: &str = "outrigger-elect";
@@ -22,29 +19,6 @@ const COMMAND_START_SECONDS: i32 = 60;
 /// Without it, cluster-autoscaler removes no node whose disk has an emptyDir.
 const EVICTABLE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
-/// Whether a singleton keeps the pod template of 0.3.0, which does not describe the container to the wrapper.
-///
-/// An upgrade of the operator must not restart the program, so the template changes only with the user's next edit of it.
-/// `pods` count while the StatefulSet is being recreated.
-#[must_use]
-pub fn keeps_old_singleton_template<'a>(
-    singleton: &Singleton,
-    set: Option<&StatefulSet>,
-    mut pods: impl Iterator<Item = &'a Pod>,
-) -> bool {
-    let is_old = |metadata: Option<&ObjectMeta>, spec: Option<&PodSpec>| {
-        let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
-        spec.is_some_and(|spec| spec.volumes.iter().flatten().any(|volume| volume.name == VOLUME))
-            && !annotations.is_some_and(|all| all.contains_key(PROGRAM_VERSION_ANNOTATION))
-    };
-    if singleton.files.is_some() {
-        return false;
-    }
-    let Some(set) = set else { return pods.any(|pod| is_old(Some(&pod.metadata), pod.spec.as_ref())) };
-    set.spec.as_ref().is_some_and(|spec| is_old(spec.template.metadata.as_ref(), spec.template.spec.as_ref()))
-        && set.annotations().get(PROGRAM_VERSION_ANNOTATION).is_none_or(|kept| *kept == singleton.version)
-}
-
 /// Whether this container's wrapper stores files.
 pub(crate) fn has_files(container: &core::Container) -> bool {
     let command = container.command.as_deref().unwrap_or_default();
@@ -53,7 +27,7 @@ pub(crate) fn has_files(container: &core::Container) -> bool {
         && flags.any(|flag| flag.starts_with("--files="))
 }
 
-/// Adds what a template of 0.3.0 lacks. `grace` is the user's grace period, in seconds.
+/// Describes the container's probes and hook to the wrapper. `grace` is the user's grace period, in seconds.
 pub(super) fn describe(template: &mut Value, singleton: &Singleton, grace: i64) {
     set(
         object(object(template, "metadata"), "annotations"),
@@ -78,7 +52,7 @@ pub(super) fn describe(template: &mut Value, singleton: &Singleton, grace: i64) 
         }
         Some(PreStop::Other) | None => Vec::new(),
     };
-    // Every hook begins by telling the wrapper that the pod stops. A pinned sidecar of 0.3.0 has no command that sleeps.
+    // Every hook begins by telling the wrapper that the pod stops. The wrapper does the sleeping.
     let in_hook =
         if matches!(singleton.pre_stop, Some(PreStop::Sleep(_))) { &[] } else { pre_stop.as_slice() };
     if singleton.pre_stop != Some(PreStop::Other) {
@@ -163,12 +137,6 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
         // The start of a process must not use up the program's time.
         fields.insert("timeoutSeconds".to_owned(), json!(probe.timeout.saturating_add(1)));
     }
-    let pre_stop = match &singleton.pre_stop {
-        None => &[],
-        Some(PreStop::Exec(command)) => command.as_slice(),
-        Some(PreStop::Get(_) | PreStop::Sleep(_) | PreStop::Other) => return,
-    };
-    set(object(object(container, "lifecycle"), "preStop"), "exec", ask(&["stop"], pre_stop));
 }
 
 /// Gives the route's name to the port that its clients connect to. A port has one name, so a direct route's replaces the user's.

@@ -33,27 +33,10 @@ fn the_wrapper_gets_a_probes_command_as_the_kubelet_would_run_it() {
 }
 
 #[test]
-fn a_template_of_0_3_0_is_kept_until_the_user_edits_theirs() {
-    let render = |command: &str, keeps| {
-        let children =
-            rendered(spec(json!({"command": [command]})), |it| it.keeps_old_singleton_template = keeps);
-        serde_json::from_value::<k8s_openapi::api::apps::v1::StatefulSet>(children.stateful_set).unwrap()
-    };
-    let keeps = |command: &str, set| {
-        let singleton = validate(&cluster(spec(json!({"command": [command]})))).unwrap().singleton.unwrap();
-        keeps_old_singleton_template(&singleton, set, std::iter::empty())
-    };
-    let marked = render("a", true);
-    let mut released = marked.clone();
-    released.metadata.annotations = None;
-    let current = render("b", false);
-    assert_eq!([keeps("a", Some(&released)), keeps("a", Some(&marked))], [true, true]);
-    assert_eq!([keeps("b", Some(&marked)), keeps("a", Some(&current)), keeps("a", None)], [false; 3]);
-    let annotations = current.spec.unwrap().template.metadata.unwrap().annotations.unwrap();
-    assert_eq!(
-        annotations[PROGRAM_VERSION_ANNOTATION], "323f99b4edd0895c",
-        "another hash restarts every singleton"
-    );
+fn the_version_of_a_template_never_changes() {
+    let children = made(spec(json!({"command": ["b"]})));
+    let version = &pod(&children)["metadata"]["annotations"][PROGRAM_VERSION_ANNOTATION];
+    assert_eq!(version, "323f99b4edd0895c", "another hash restarts every singleton");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::budget::Needed;
 use crate::cluster::build::tests::rendered;
-use crate::cluster::build::{Budget, CLUSTER_LABEL, Children, Defaults, SIDECAR_READY_LABEL};
+use crate::cluster::build::{Budget, CLUSTER_LABEL, Children, SIDECAR_READY_LABEL};
 
 fn made(spec: Value) -> Children {
     rendered(spec, |_| {})
@@ -49,36 +49,17 @@ fn the_users_variables_follow_the_operators() {
 }
 
 #[test]
-fn only_a_new_cluster_without_resources_gets_default_requests() {
+fn only_a_cluster_without_resources_gets_default_requests() {
     let limits = json!({"limits": {"cpu": 1}});
-    for (spec, is_new, expected) in [
-        (json!({}), true, json!({"requests": {"cpu": "50m", "memory": "128Mi"}})),
-        (json!({}), false, Value::Null),
-        (json!({"sidecar": {"resources": {}}}), true, json!({})),
-        (json!({"sidecar": {"resources": limits}}), true, limits.clone()),
-        (json!({"template": {"spec": {"resources": limits}}}), true, Value::Null),
+    for (spec, expected) in [
+        (json!({}), json!({"requests": {"cpu": "50m", "memory": "128Mi"}})),
+        (json!({"sidecar": {"resources": {}}}), json!({})),
+        (json!({"sidecar": {"resources": limits}}), limits.clone()),
+        (json!({"template": {"spec": {"resources": limits}}}), Value::Null),
     ] {
-        let defaults = if is_new { Defaults::LATEST } else { Defaults::Original };
-        let children = rendered(spec.clone(), |blueprint| blueprint.defaults = defaults);
-        assert_eq!(sidecar(&children)["resources"], expected, "{spec} {is_new}");
+        let children = made(spec.clone());
+        assert_eq!(sidecar(&children)["resources"], expected, "{spec}");
     }
-}
-
-#[test]
-fn the_claim_template_records_the_defaults_also_for_an_earlier_operator() {
-    for defaults in
-        [Defaults::Original, Defaults::Requests, Defaults::SidecarSizing, Defaults::MeshAnnotations]
-    {
-        let set = rendered(json!({}), |blueprint| blueprint.defaults = defaults).stateful_set;
-        let template = &set["spec"]["volumeClaimTemplates"][0];
-        let claim = serde_json::from_value(template.clone()).unwrap();
-        assert_eq!(Defaults::observed(None, [&claim].into_iter()), defaults);
-        let live = serde_json::from_value(set.clone()).unwrap();
-        assert_eq!(Defaults::observed(Some(&live), [].into_iter()), defaults);
-        let labels = &template["metadata"]["labels"];
-        assert_eq!(labels.get("outrigger.dev/default-requests").is_some(), defaults != Defaults::Original);
-    }
-    assert_eq!(Defaults::observed(None, [].into_iter()), Defaults::LATEST);
 }
 
 #[test]

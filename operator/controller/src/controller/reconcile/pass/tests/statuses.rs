@@ -95,6 +95,22 @@ fn members(api: &FakeApi, states: [&str; 3]) {
     }
 }
 
+#[tokio::test]
+async fn sidecars_that_are_too_old_keep_their_template_until_a_hibernation() {
+    let api = healthy().await;
+    members(&api, ["unsupported"; 3]);
+    spec(&api, "sidecar", json!({"image": "outrigger:next"}));
+    let image = || api.get(SET).unwrap()["spec"]["template"]["spec"]["containers"][0]["image"].take();
+    let status = reconcile(&api).await;
+    assert_eq!((status.phase, image()), (Some(Phase::Stalled), json!("example.test/outrigger:1")));
+    assert!(message(&status, "Stalled").unwrap().contains("on version 0.3.0"), "{status:?}");
+    spec(&api, "hibernated", json!(true));
+    reconcile(&api).await;
+    assert_eq!(api.get(SET).unwrap()["spec"]["replicas"], 0);
+    reconcile(&api).await;
+    assert_eq!(image(), "outrigger:next");
+}
+
 /// Three ready pods with serving members, and the objects that the operator creates for them.
 async fn healthy() -> FakeApi {
     let api = api(&json!({"access": {}, "storage": {"size": "4Gi"}}));
