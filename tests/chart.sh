@@ -87,7 +87,7 @@ fi
 
 # --- the notes name what was installed
 helm install outrigger "$chart" --dry-run=client --set 'watchNamespaces={shop}' >"$work/notes" 2>"$work/err" || fail "notes: $(cat "$work/err")"
-for said in "deployment/outrigger" "kubectl apply -n shop" "wait --for=condition=Ready raftcluster/orders" "docs/operations.md" "a singleton loses its clients"; do
+for said in "deployment/outrigger" "kubectl apply -n shop" "wait --for=condition=Ready raftcluster/orders" "docs/reference/conditions.md" "a singleton loses its clients"; do
   grep -qF -- "$said" "$work/notes" || fail "the notes do not say '$said'"
 done
 

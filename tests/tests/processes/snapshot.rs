@@ -160,7 +160,7 @@ async fn a_snapshot_of_a_real_etcd_founds_a_cluster_of_three() -> Result<()> {
     Ok(())
 }
 
-/// The way back from a quorum that is gone for good, as docs/backup.md has it.
+/// The way back from a quorum that is gone for good, as docs/guides/standalone.md has it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_disk_that_is_left_of_a_lost_quorum_founds_a_new_cluster_with_all_that_was_acknowledged()
 -> Result<()> {
