@@ -339,7 +339,7 @@ pub struct SidecarSpec {
     /// The sidecar image. Defaults to the operator's default sidecar image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// Requests and limits. If absent, a new cluster requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
+    /// Requests and limits. If absent, the sidecar requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<SidecarResources>,
     /// The log level.
