@@ -147,9 +147,6 @@ func (a *Application) hello() *wire.AppHello {
 
 // welcome sets its fields without the lock, because reads do not use them.
 func (a *Application) welcome(stream wire.Consensus_ApplyClient, welcome *wire.Welcome) error {
-	if err := checkWelcome(welcome, a.state.supported); err != nil {
-		return err
-	}
 	if a.state.needsReset {
 		log.Printf("outrigger: this build does not support version %d of the durable state, so the member's state replaces it", a.state.version)
 		if err := a.reset(); err != nil {

@@ -25,8 +25,6 @@ const (
 	fullBatch = 128
 	// reopenAfter is how long proposals are unary calls after a stream has failed.
 	reopenAfter = time.Second
-	// probeAfter is the same for a member without batches, which may be upgraded while this process runs.
-	probeAfter = time.Minute
 )
 
 // batches sends proposals on one stream, which opens on first use and ends with the connection. A batch is whatever is queued, so no proposal waits
@@ -258,11 +256,7 @@ func (b *batches) record(outcomes []*wire.BatchedOutcome) []*batched {
 func (b *batches) pause(cause error) {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
-	delay := reopenAfter
-	if status.Code(cause) == codes.Unimplemented {
-		delay = probeAfter
-	}
-	b.isRunning, b.pausedUntil, b.cancelled = false, time.Now().Add(delay), nil
+	b.isRunning, b.pausedUntil, b.cancelled = false, time.Now().Add(reopenAfter), nil
 	for b.unsent.Len() > 0 {
 		close(b.unsent.Remove(b.unsent.Front()).(*batched).done)
 	}

@@ -126,9 +126,6 @@ func (b *bulk) applyInSession(ctx context.Context) (hasExpired bool, err error) 
 			switch {
 			case result.status == wire.SessionResult_APPLIED:
 				b.results = append(b.results, append([]byte{}, result.data...))
-			case result.status == wire.SessionResult_EXPIRED && b.key != nil && begun+maxSessions > each.GetSessionsBegun():
-				// An older member passes the command on without a session, so it expires although its session count is recent.
-				return true, errNoBulkKeys
 			case result.status == wire.SessionResult_EXPIRED || err != nil && !errors.Is(err, ErrResultLost):
 				return true, err
 			default:

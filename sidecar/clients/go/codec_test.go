@@ -2,7 +2,6 @@ package outrigger
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -13,34 +12,14 @@ import (
 )
 
 // note saves its text after "save:". Like many real loaders, Load accepts other input too.
-type note struct {
-	text string
-	// stub says which of Save and Load does not work, and how.
-	stub string
-}
+type note struct{ text string }
 
 func (n *note) Apply([]byte) []byte { return nil }
 
-func (n *note) Save() []byte {
-	if n.stub == "save panics" {
-		panic("unused")
-	}
-	if n.stub == "save is empty" {
-		return nil
-	}
-	return []byte("save:" + n.text)
-}
+func (n *note) Save() []byte { return []byte("save:" + n.text) }
 
 func (n *note) Load(state []byte) error {
-	if state != nil && n.stub == "load panics" {
-		panic("unused")
-	}
-	if string(state) == "version 9" {
-		return errors.New("unknown version")
-	}
-	if n.text = strings.TrimPrefix(string(state), "save:"); n.stub == "load only empties" {
-		n.text = ""
-	}
+	n.text = strings.TrimPrefix(string(state), "save:")
 	return nil
 }
 
@@ -100,28 +79,22 @@ func savedData(t *testing.T, s *state) string {
 	return string(decoded.Data)
 }
 
-func TestAStateIsLoadedByTheMethodThatMatchesItsWriter(t *testing.T) {
+func TestTheOptionChoosesTheMethods(t *testing.T) {
 	for name, c := range map[string]struct {
-		with                       func(*note, string) StateMachine
-		prefix, stub, given, saves string
-		streaming                  Streaming
+		with         func(*note, string) StateMachine
+		given, saves string
+		streaming    Streaming
 	}{
-		"an unrelated import":                {withLoader, "csv:", "", "save:a", "save:a", StreamingAuto},
-		"an unrelated export":                {withSaver, "csv:", "", "save:a", "save:a", StreamingAuto},
-		"a loader beside a Load that panics": {withLoader, "save:", "load panics", "save:a", "save:a", StreamingAuto},
-		"a loader beside an idle Load":       {withLoader, "save:", "load only empties", "save:a", "save:a", StreamingAuto},
-		"a saver beside a Save that panics":  {withSaver, "save:", "save panics", "save:a", "save:a", StreamingAuto},
-		"a saver beside an idle Save":        {withSaver, "save:", "save is empty", "save:a", "save:a", StreamingAuto},
-		"both, and a streamed state":         {withBoth, "csv:", "", "csv:a", "csv:a", StreamingAuto},
-		"both, and a state of Save":          {withBoth, "csv:", "", "save:a", "csv:a", StreamingAuto},
-		"both, and an older streamed format": {withBoth, "csv:", "load panics", "a", "csv:a", StreamingAuto},
-		"both, turned off":                   {withBoth, "csv:", "", "save:a", "save:a", StreamingOff},
-		"a loader, turned on":                {withLoader, "csv:", "", "csv:a", "save:a", StreamingOn},
-		"a saver, turned on":                 {withSaver, "csv:", "", "save:a", "csv:a", StreamingOn},
+		"both":                 {withBoth, "csv:a", "csv:a", StreamingAuto},
+		"both, turned off":     {withBoth, "save:a", "save:a", StreamingOff},
+		"a loader, turned off": {withLoader, "save:a", "save:a", StreamingOff},
+		"a saver, turned off":  {withSaver, "save:a", "save:a", StreamingOff},
+		"a loader, turned on":  {withLoader, "csv:a", "save:a", StreamingOn},
+		"a saver, turned on":   {withSaver, "save:a", "csv:a", StreamingOn},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := &note{text: "replaced", stub: c.stub}
-			s, err := newState(c.with(n, c.prefix), StartOptions{Streaming: c.streaming})
+			n := &note{text: "replaced"}
+			s, err := newState(c.with(n, "csv:"), StartOptions{Streaming: c.streaming})
 			check(t, err)
 			check(t, loadData(&s, c.given))
 			if saved := savedData(t, &s); n.text != "a" || saved != c.saves {
@@ -131,21 +104,18 @@ func TestAStateIsLoadedByTheMethodThatMatchesItsWriter(t *testing.T) {
 	}
 }
 
-func TestAStateThatLoadRejectsIsNotLeftToAnUnrelatedImport(t *testing.T) {
-	s, err := newState(withLoader(&note{}, "csv:"), StartOptions{})
-	check(t, err)
-	if err := loadData(&s, "version 9"); err == nil || !strings.Contains(err.Error(), "unknown version") {
-		t.Fatal(err)
-	}
-}
-
-func TestAFailureOfASaveThatHasWorkedIsNotLeftToAnUnrelatedExport(t *testing.T) {
-	n := &note{}
-	s, err := newState(withSaver(n, "csv:"), StartOptions{})
-	check(t, err)
-	savedData(t, &s)
-	n.stub = "save panics"
-	if _, _, err := s.save(&spool{}); err == nil {
-		t.Fatal("the export was saved as the state")
+func TestASingleStreamingMethodNeedsTheOption(t *testing.T) {
+	for _, machine := range []StateMachine{withSaver(&note{}, "csv:"), withLoader(&note{}, "csv:")} {
+		_, atStart := newState(machine, StartOptions{})
+		outer := &unwrapping{inner: &note{}}
+		s, err := newState(outer, StartOptions{})
+		check(t, err)
+		outer.inner = machine
+		_, _, atSave := s.save(&spool{})
+		for _, err := range []error{atStart, atSave, loadData(&s, "save:a")} {
+			if err == nil || !strings.Contains(err.Error(), "set StartOptions.Streaming") {
+				t.Error(err)
+			}
+		}
 	}
 }

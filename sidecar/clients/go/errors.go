@@ -32,9 +32,7 @@ var (
 var (
 	errClosed = errors.New("the application is closed")
 
-	errNoBulkKeys = fmt.Errorf("%w: %w: a key for a bulk call needs sidecars of feature level 4", ErrRefused, errors.ErrUnsupported)
-
-	errNoSessionCount = fmt.Errorf("%w: %w: after %d sessions, a client that only proposes needs a newer sidecar and a newer library in the pod's state machine",
+	errNoSessionCount = fmt.Errorf("%w: %w: after %d sessions, a client that only proposes needs the session count of the pod's replica: run that with a current client library",
 		ErrRefused, errors.ErrUnsupported, maxSessions)
 )
 

@@ -17,7 +17,7 @@ const (
 	maxErrorBytes = 1 << 10
 )
 
-// report sends an error of the state machine to the member. It is best effort: an older member does not know the call.
+// report sends an error of the state machine to the member. It is best effort.
 func (a *Application) report(operation wire.ReportFailureRequest_Operation, number uint64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 	defer cancel()
@@ -71,4 +71,14 @@ func panicError(value any) error {
 // truncate returns valid UTF-8, which protobuf requires of strings.
 func truncate(text string, maxBytes int) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxBytes)], "?")
+}
+
+// attempt returns a panic as an error.
+func attempt(call func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = panicError(value)
+		}
+	}()
+	return call()
 }

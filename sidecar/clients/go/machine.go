@@ -48,14 +48,14 @@ type ApplyContext struct {
 	// Number is the command's position in the log, from 1. Retried and skipped commands leave gaps. Numbers repeat after a backup is restored, so give
 	// other systems the FencingToken instead.
 	Number uint64
-	// Time is in UTC, has millisecond precision and never decreases. It is the Unix epoch for commands from before feature level 2.
+	// Time is in UTC, has millisecond precision and never decreases. It is the Unix epoch for a stored command without a time.
 	Time time.Time
-	// Seed is random, but not secret. It equals Number for commands from before feature level 2.
+	// Seed is random, but not secret. It equals Number for a stored command without a seed.
 	Seed uint64
 }
 
 // FencingToken returns (Time in milliseconds << 20) + Number, which rises with every command. It also rises across a restore, because the clock does.
-// It fits an int64 but not a float64, so send it as a string in JSON. Before feature level 2 it equals Number.
+// It fits an int64 but not a float64, so send it as a string in JSON. For a command without a time it equals Number.
 func (c ApplyContext) FencingToken() uint64 {
 	return uint64(max(c.Time.UnixMilli(), 0))<<20 + c.Number
 }

@@ -227,7 +227,7 @@ func (s *fakeStream) digest() *wire.StateDigest {
 	return s.take().GetDigest()
 }
 
-// respond ends a proposal. begun is nil for an older member.
+// respond ends a proposal. begun is nil for a replica that reports no session count.
 func (p *fakeProposal) respond(status wire.SessionResult_Status, begun *uint64) {
 	p.response <- &wire.ProposeResponse{Result: encode(&wire.SessionResult{Status: status}), SessionsBegun: begun}
 }

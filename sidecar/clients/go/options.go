@@ -3,7 +3,7 @@ package outrigger
 // StartOptions declares the application versions of a state machine, and says which of its optional interfaces the library uses. The zero value
 // declares version 0, and uses the interfaces that it finds.
 type StartOptions struct {
-	// Streaming says whether SaveStateTo and LoadStateFrom are called. Set it if the state machine has either method.
+	// Streaming says whether SaveStateTo and LoadStateFrom are called. Set it if the state machine has only one of them, or has them for another purpose.
 	Streaming Streaming
 	// IgnoreDigest keeps the library from calling Digest or DigestVersion. Set it if the method changes the state, or differs between replicas.
 	IgnoreDigest bool
@@ -17,9 +17,7 @@ type StartOptions struct {
 type Streaming int
 
 const (
-	// StreamingAuto streams if the state machine has both streaming methods. If it has one, that is called only when Save or Load does not work.
-	//
-	// After a load the library may save again. It loads with the other method if only that one reproduces the state.
+	// StreamingAuto streams if the state machine has both streaming methods. If it has only one, the start fails.
 	StreamingAuto Streaming = iota
 	// StreamingOn calls each streaming method that the state machine has.
 	StreamingOn

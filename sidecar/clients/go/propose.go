@@ -20,11 +20,9 @@ const maxCommandBytes = 1 << 20
 type ProposeOptions struct {
 	// Key is an idempotency key of up to 256 bytes, as for [Client.ProposeAs]. Empty means none.
 	Key string
-	// CheckKey makes the call fail with [ErrKeyReused] if Key was first used for a different command. Both calls must set it. It has no effect without a
-	// Key, or with a sidecar or a replica that predates it.
+	// CheckKey makes the call fail with [ErrKeyReused] if Key was first used for a different command. Both calls must set it. It has no effect without a Key.
 	CheckKey bool
 	// Shrinks marks a command that makes the state smaller. It may use a reserve when the state has outgrown its limit and the log is full.
-	// It needs feature level 2.
 	Shrinks bool
 }
 

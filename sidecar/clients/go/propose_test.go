@@ -38,7 +38,7 @@ func TestAClientRaisesItsSessionCountOnlyAfterACertainExpiry(t *testing.T) {
 	}
 }
 
-func TestAClientOfAnOlderMemberWorksUntilItNeedsTheSessionCount(t *testing.T) {
+func TestAClientWorksUntilItNeedsASessionCountThatTheReplicaDoesNotReport(t *testing.T) {
 	m := startMember(t)
 	client := m.connect()
 	done := proposing(t, client, ProposeOptions{})

@@ -115,7 +115,7 @@ func (a *Application) WaitReady(ctx context.Context) error {
 	}
 	for a.client.lifetime.Err() == nil {
 		status := a.readiness.get()
-		// Released programs make this call to learn whether they are the second replica, and would otherwise never be told.
+		// Programs make this call to learn whether they are the second replica, and would otherwise never be told.
 		if _, hasDeadline := ctx.Deadline(); !hasDeadline && status.refusal != nil {
 			return status.refusal
 		}

@@ -41,7 +41,7 @@ func newStub(connection *grpc.ClientConn) stub {
 	return stub{wire.NewConsensusClient(connection), newBatches(wire.NewBatchingClient(connection))}
 }
 
-// proposeOnce makes a unary call for a proposal that no batch has sent. That serves older members, and reports connection errors exactly.
+// proposeOnce makes a unary call for a proposal that no batch has sent. That reports connection errors exactly.
 func (s stub) proposeOnce(ctx context.Context, request proposal) proposalOutcome {
 	if outcome, isHandled := s.batches.propose(ctx, request); isHandled {
 		return outcome

@@ -85,16 +85,6 @@ func versioned(machine StateMachine, supported appversion.Range) (found Versione
 	return found
 }
 
-// checkWelcome is for a member that predates versions: it sends 0, and accepts every replica.
-func checkWelcome(welcome *wire.Welcome, supported appversion.Range) error {
-	if welcome.Version >= supported.Min {
-		return nil
-	}
-	return status.Errorf(codes.OutOfRange,
-		"the member is at application version %d, and this replica needs at least %d: upgrade the sidecar, or run a build that supports version %[1]d",
-		welcome.Version, supported.Min)
-}
-
 // isUnsupported reports whether a stream ended because the replica does not support the application version.
 func isUnsupported(streamError error) bool {
 	return status.Code(streamError) == codes.OutOfRange

@@ -117,20 +117,6 @@ func TestARefusedReplicaKeepsItsStateAndItsCallsSayWhy(t *testing.T) {
 	check(t, receive(t, ready))
 }
 
-func TestAReplicaLeavesAMemberThatIsBelowItsOldestVersion(t *testing.T) {
-	m := startMember(t)
-	app := m.startWith(&journal{}, StartOptions{MinVersion: 1, Version: 1})
-	stream := receive(t, m.streams)
-	stream.give(&wire.ApplyResponse{Kind: &wire.ApplyResponse_Welcome{Welcome: &wire.Welcome{}}})
-	if message, err := stream.Recv(); err == nil {
-		t.Fatal(message)
-	}
-	receive(t, m.streams)
-	if err := app.WaitReady(within(t, briefly)); err == nil || !strings.Contains(err.Error(), "needs at least 1") {
-		t.Fatal(err)
-	}
-}
-
 func TestADurableStateOfAnUnsupportedVersionIsKeptUntilTheMemberAccepts(t *testing.T) {
 	m := startMember(t)
 	machine := &durableJournal{journal{text: []byte("newer")}, map[string][]byte{positionRecord: bytes.Repeat([]byte{1}, 24)}}

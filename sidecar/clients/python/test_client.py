@@ -98,9 +98,6 @@ class StartTest(MemberTest):
         self.assertRegex(logs.output[0], "Echo has no method `save`.*`load`")
         self.assertEqual(application.propose(b"a"), b"a")
 
-    def test_released_names_are_importable(self) -> None:
-        self.assertEqual([name for name in outrigger.application.__all__ if not hasattr(outrigger.application, name)], [])
-
 
 class OptionsTest(MemberTest):
     def for_both_interfaces(self) -> Any:
@@ -122,9 +119,10 @@ class OptionsTest(MemberTest):
             self.assertEqual(Sessions.load(self.member.until(lambda: self.member.saves)[0])[1], b"7")
 
     def test_two_ways_to_load_are_logged(self) -> None:
+        methods = {"save_to": lambda self, writer: writer.write(b"export"), "load_from": lambda self, reader: reader.read()}
         with self.assertLogs("outrigger", "WARNING") as logs:
-            self.start(type("Importing", (Counter,), {"load_from": lambda self, reader: reader.read()}))
-        self.assertRegex(logs.output[0], "`save` and `load` are used.*streaming=")
+            self.start(type("Exporting", (Counter,), methods))
+        self.assertRegex(logs.output[0], "`save_to` and `load_from` are used.*streaming=")
 
     def test_the_machine_is_created_on_the_callers_thread_on_request(self) -> None:
         threads = []
@@ -295,10 +293,10 @@ class ProposeTest(MemberTest):
             self.connect().propose(b"5")
         self.assertEqual(len({proposal.command for proposal in self.member.proposals}), 1)
 
-    def test_a_client_names_a_member_that_is_too_old(self) -> None:
+    def test_a_client_names_a_replica_that_reports_no_session_count(self) -> None:
         self.forget_sessions()
         self.member.passes_sessions_begun = False
-        with self.assertRaisesRegex(outrigger.Unsupported, "newer sidecar"):
+        with self.assertRaisesRegex(outrigger.Unsupported, "session count"):
             self.connect().propose(b"5")
 
 

@@ -7,7 +7,6 @@ import json
 import logging
 import unittest
 from typing import Any
-from unittest import mock
 
 import outrigger
 from outrigger.options import Options
@@ -64,24 +63,8 @@ def export_text(self, writer):
     csv.writer(writer).writerows([name] for name in self.names)
 
 
-def import_text(self, reader):
-    import_rows(self, csv.reader(reader))
-
-
-def raises(self, *arguments):
-    raise NotImplementedError(arguments)
-
-
 def does_nothing(self, *arguments):
     pass
-
-
-def only_logs(self, state):
-    logging.debug("unused")
-
-
-def returns_nothing(self):
-    self.is_flushed = True
 
 
 def subclass(base: type, **methods: Any) -> type:
@@ -101,51 +84,29 @@ class ChoiceTest(unittest.TestCase):
             for loader in {"load": load}, {"load_from": load_json_from}:
                 self.check(machine(**saver, **loader))
 
-    def test_a_single_streaming_method_beside_save_and_load_is_not_called(self) -> None:
-        called = []
-        for extra in {"save_to": lambda self, writer: called.append(writer)}, {"load_from": lambda self, reader: called.append(reader)}:
-            self.check(machine(save=save, load=load, **extra))
-            self.check(subclass(machine(save=save, load=load), **extra))
-            self.check(subclass(machine(**extra), save=save, load=load))
-        self.assertEqual(called, [])
+    def test_a_single_streaming_method_beside_save_and_load_needs_the_option(self) -> None:
+        for name, method in ("save_to", save_lines_to), ("load_from", load_lines_from):
+            new = machine(save=save, load=load, **{name: method})
+            self.assertRaisesRegex(TypeError, f"streaming=False.*streaming=True to use `{name}`", Replica, new)
+            self.check(new, streaming=False)
+        self.check(machine(save=does_nothing, load=load, save_to=save_json_to), streaming=True)
+        self.check(machine(save=save, load=does_nothing, load_from=load_lines_from), given=LINES, streaming=True)
 
-    def test_a_stub_is_not_used(self) -> None:
-        # These formats differ, so a second save confirms nothing.
-        for stub in raises, does_nothing, only_logs, lambda self: len(self.names):
-            self.check(machine(save=save, load=stub, load_from=load_lines_from), given=LINES)
-        for stub in raises, does_nothing, returns_nothing, lambda self: b"", lambda self, path: open(path):
-            self.check(machine(save=stub, load=load, save_to=save_json_to))
-            self.check(machine(save=stub, load=only_logs, save_to=save_json_to, load_from=load_json_from))
+    def test_a_state_is_not_left_to_an_import_whose_export_cannot_stream(self) -> None:
+        for export in export_rows, export_text:
+            new = machine(save=save, load=load, save_to=export, load_from=import_rows)
+            self.assertRaisesRegex(TypeError, "pass streaming=False", Replica(new).load, in_memory(Sessions().save(JSON)), 1, 1)
+            self.check(new, streaming=False)
 
-    def test_an_inherited_method_gives_way_to_the_subclasses_own_pair(self) -> None:
-        base = machine(save=save_lines, load=load_lines)
-        self.check(subclass(base, save=save, load_from=load_json_from))
-        self.check(subclass(base, save_to=save_json_to, load=load))
-
-    def test_an_unrelated_import_beside_an_inherited_load_is_corrected(self) -> None:
-        self.check(subclass(machine(load=load), save=save, load_from=load_lines_from))
-
-    def test_a_load_with_another_purpose_gives_way_to_load_from(self) -> None:
-        self.check(machine(save=save, load=lambda self, path: open(path), load_from=load_json_from))
-
-    def test_a_state_that_load_rejects_is_not_left_to_an_unrelated_import(self) -> None:
-        replica = Replica(machine(save=save, load=load, load_from=load_lines_from))
-        self.assertRaises(json.JSONDecodeError, replica.load, in_memory(Sessions().save(b"version 9")), 1, 1)
-
-    def test_an_export_and_import_that_cannot_stream_are_not_used(self) -> None:
-        for export, load_from in (export_rows, import_rows), (export_text, import_text):
-            new = machine(save=save, load=load, save_to=export, load_from=load_from)
-            self.check(new)
-            self.check(new, given=b'[ "ann", "bob" ]')
-            with mock.patch("outrigger.codec.MAX_COMPARED_BYTES", 1):
-                self.check(new)
-
-    def test_two_working_pairs_stream_and_load_the_states_of_both(self) -> None:
+    def test_two_pairs_stream(self) -> None:
         pair = {"save_to": save_lines_to, "load_from": load_lines_from}
-        for new in machine(save=save, load=load, **pair), subclass(machine(save=save, load=load), **pair):
-            # The last state is in an older streamed format.
-            for given in LINES, JSON, b"ann\nbob":
-                self.check(new, given, saves=LINES)
+        for new in machine(save=save, load=load, **pair), subclass(machine(save=does_nothing, load=does_nothing), **pair):
+            self.check(new, LINES, saves=LINES)
+
+    def test_a_failing_save_does_not_fail_a_load(self) -> None:
+        replica = Replica(machine(save=save, load=load, save_to=lambda self, writer: 1 / 0, load_from=load_json_from))
+        replica.load(in_memory(Sessions().save(JSON)), 1, 1)
+        self.assertEqual(replica.machine.names, NAMES)
 
     def test_a_failure_of_a_streaming_pair_is_not_hidden(self) -> None:
         replica = Replica(machine(save=save, load=load, save_to=save_json_to, load_from=lambda self, reader: 1 / 0))

@@ -61,7 +61,7 @@ class DeclarationTest(unittest.TestCase):
             (Counter, r"save\(self, version\) and load\(self, state, version\)$"),
             (partial(OnDisk, {}), r"save_to\(self, writer, version\) and load_from\(self, reader, version\)$"),
             (machine(save=lambda self, indent=None: b"", load=Versioned.load), r"save\(self, version\)$"),
-            (machine(save=Versioned.save, load=Versioned.load, load_from=OnDisk.load_from), "load_from.*or pass streaming="),
+            (machine(save=Versioned.save, load=Versioned.load, save_to=OnDisk.save_to, load_from=OnDisk.load_from), "save_to.*load_from.*or pass streaming="),
         ]:
             self.assertRaisesRegex(TypeError, f"versions 0 to 2.*define {remedy}", Replica, new, Options(version=2))
 
@@ -73,10 +73,6 @@ class DeclarationTest(unittest.TestCase):
         new = machine(save=lambda self, version=9: b"%d" % version, digest=Versioned.digest)
         self.assertEqual((saved_at(new, 0, Options()), Replica(new).methods.offers_digest), (b"9", False))
 
-    def test_a_declaration_does_not_change_the_choice_of_streaming(self) -> None:
-        new = machine(save=Versioned.save, load=Versioned.load, save_to=lambda self, writer, version: writer.write(b"export"))
-        self.assertEqual(saved_at(new, 1, Options(version=2)), b"1")
-
     def test_streaming_methods_receive_the_version_of_a_load(self) -> None:
         replica = Replica(partial(VersionedOnDisk, {}), Options(version=3))
         replica.load(in_memory(Sessions().save(b"state")), 5, 1, 2)
@@ -85,7 +81,7 @@ class DeclarationTest(unittest.TestCase):
     def test_the_fencing_token_is_the_shifted_time_plus_the_number(self) -> None:
         self.assertEqual(outrigger.Context(2**20 + 5, 3, 0).fencing_token, 4 * 2**20 + 5)
 
-    def test_a_stored_context_is_the_same_as_with_older_libraries(self) -> None:
+    def test_a_stored_context_has_no_version(self) -> None:
         for convert in vars, dataclasses.asdict:
             self.assertEqual(convert(outrigger.Context(1, 2, 3)), {"number": 1, "time_millis": 2, "seed": 3})
 
@@ -146,17 +142,6 @@ class VersionTest(MemberTest):
         self.member.unsupported = ""
         application.wait_ready(None)
         self.assertEqual((self.member.hellos[-1].position, application.propose(b"1")), (1, b"6"))
-
-    def test_a_replica_leaves_an_older_member_before_it_applies_anything(self) -> None:
-        first = self.start(Counter)
-        first.propose(b"5")
-        first.stop()
-        counter = Counter()
-        with self.assertLogs("outrigger", "ERROR") as logs:
-            self.start(lambda: counter, version=1, min_version=1)
-            self.member.until(lambda: len(self.member.hellos) >= 3)
-        self.assertIn("runs application version 0, and this replica supports 1 to 1", "".join(logs.output))
-        self.assertEqual(counter.value, 0)
 
 
 class ChangeTest(MemberTest):

@@ -1,9 +1,8 @@
-"""Machines whose methods share names with optional ones, for any release of the library: namesakes.py MACHINE NAME
+"""Machines whose methods share names with optional ones, for any release of the library: namesakes.py MACHINE NAME OPTIONS_AS_JSON
 
 It adds the name, prints all names, and keeps running.
 """
 
-import inspect
 import json
 import signal
 import sys
@@ -55,7 +54,7 @@ class Stubbed(Exporting):
 
 
 class Unsuited(TwoFormats):
-    """It works with the first release of the library, and since then only with options of `start`."""
+    """It needs three options of `start`."""
 
     is_first = True
 
@@ -71,9 +70,7 @@ class Unsuited(TwoFormats):
         return summary
 
 
-new = globals()[sys.argv[1]]
-has_options = "streaming" in inspect.signature(outrigger.start).parameters
-app = outrigger.start(new, **({"streaming": False, "digest": False, "create_on_caller": True} if new is Unsuited and has_options else {}))
+app = outrigger.start(globals()[sys.argv[1]], **json.loads(sys.argv[3]))
 app.read(id, timeout=None)
 app.propose(sys.argv[2].encode(), timeout=None)
 print(app.read(lambda state: ", ".join(map(str, state.names)), timeout=None), flush=True)

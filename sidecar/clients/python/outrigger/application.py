@@ -7,24 +7,12 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 
 from . import steps
-from .applier import ANSWERS_BYTES, TOO_LARGE_BYTES, log
-from .connection import OPTIONS, Connection, default_address
-from .errors import OutcomeUnknown, ResultLost
+from .connection import Connection, default_address
 from .feed import Feed
 from .options import DEFAULTS, Options
-from .proposer import FINAL, MAX_COMMAND_BYTES, Proposal, Proposer
-from .protocol import Consensus, message
+from .proposer import Proposal, Proposer
 from .reader import Reader, read_version
-from .sessions import MAX_NAME_BYTES, SessionCommand, SessionResult, Sessions
-from .snapshot import PIECE_BYTES
-from .steps import PAUSE_SECONDS, TRY_SECONDS
 from .watch import Watch
-
-# Released versions had all of these names in this module.
-__all__ = [
-    "ANSWERS_BYTES", "FINAL", "MAX_COMMAND_BYTES", "MAX_NAME_BYTES", "OPTIONS", "PAUSE_SECONDS", "PIECE_BYTES", "TOO_LARGE_BYTES", "TRY_SECONDS",
-    "Application", "Consensus", "OutcomeUnknown", "ResultLost", "SessionCommand", "SessionResult", "Sessions", "log", "message", "start",
-]  # fmt: skip
 
 M = TypeVar("M")
 T = TypeVar("T")
@@ -63,7 +51,8 @@ def start(
     These must take it unless the build supports only one version; `digest(version)` may. Outside its range the replica stays unready and retries.
 
     If `apply` or `load` raises, the process exits, because the state may be half changed. A failing `save` or `digest` is logged and reported to
-    the member. `start` raises what `new` raises, and TypeError if `apply` is missing. It logs an error if `save` or `load` is missing.
+    the member. `start` raises what `new` raises, and TypeError if `apply` is missing or `streaming` is needed. It logs an error if `save` or `load`
+    is missing.
     """
     options = Options(
         streaming=streaming,

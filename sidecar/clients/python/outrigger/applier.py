@@ -54,13 +54,12 @@ class Applier:
         methods = self.replica.methods
         self.machine_name = methods.name.encode()[:256].decode(errors="ignore")
         if methods.missing:
-            # Not an exception: such programs ran with earlier versions, until their first save or load.
+            # Not an exception: such a program works until its first save or load.
             log.error("%s has no method %s: without it the cluster stops working once a saved state is needed", methods.name, " and no ".join(methods.missing))
         if methods.ignores_context:
             log.warning("%s.apply gets no context because that parameter has a default: remove the default", methods.name)
-        if methods.streaming.has_other_save or methods.streaming.has_other_load:
-            chosen = ("save_to" if methods.streams_save else "save", "load_from" if methods.streams_load else "load")
-            log.warning("%s has two ways to save or load, and `%s` and `%s` are used: pass streaming=True or False to `start`", methods.name, *chosen)
+        if methods.streaming.is_assumed:
+            log.warning("%s has two ways to save or load, and `save_to` and `load_from` are used: pass streaming=True or False to `start`", methods.name)
 
     def hello(self) -> Any:
         self.changes.set_replayed(False)
@@ -193,7 +192,7 @@ class Applier:
 
     def _report(self, operation: str, number: int, description: str) -> None:
         request = message("ReportFailureRequest")(operation=operation, number=number, error=description)
-        # Best effort: the error is in this process's log already, and older members lack the call.
+        # Best effort: the error is in this process's log already.
         with suppress(grpc.RpcError, ValueError):
             self._connection.stub().ReportFailure(request, timeout=REPORT_SECONDS)
 

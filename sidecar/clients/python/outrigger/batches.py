@@ -1,6 +1,6 @@
 """Sends concurrent proposals in batches on one stream. A batch is whatever is queued, so no proposal waits for another.
 
-A proposal that the stream has not sent becomes a unary call. That serves older members, and reports connection errors exactly.
+A proposal that the stream has not sent becomes a unary call. That reports connection errors exactly.
 """
 
 from __future__ import annotations
@@ -30,8 +30,6 @@ MESSAGE_BYTES = 256 * 1024
 IDLE_SECONDS = 1
 # How long proposals are unary calls after a stream has failed.
 REOPEN_SECONDS = 1
-# The same for a member without batches, which may be upgraded while this process runs.
-PROBE_SECONDS = 60
 JOIN_SECONDS = 5
 # How late a timeout may be, so that proposals can share a timer.
 TIMER_SECONDS = 0.005
@@ -225,17 +223,15 @@ class Stream:
 
     def _receive(self) -> None:
         _streams.add(self)
-        why, pause = "the stream of proposals is closed", REOPEN_SECONDS
+        why = "the stream of proposals is closed"
         try:
             for batch in self._call:
                 self._is_accepted = True
                 self._deliver(batch.outcomes)
         except grpc.RpcError as error:
             why = error.details()
-            if error.code() == grpc.StatusCode.UNIMPLEMENTED:
-                pause = PROBE_SECONDS
         finally:
-            self._end(why, pause)
+            self._end(why)
             if self._sender:
                 self._sender.join(JOIN_SECONDS)
             _streams.discard(self)
@@ -255,11 +251,11 @@ class Stream:
                 self._wake_sender()
         _wake(ended)
 
-    def _end(self, why: str, pause: float) -> None:
+    def _end(self, why: str) -> None:
         """Releases all callers. The stream's status code says nothing about any one proposal."""
         with self._lock:
             if not self.is_closed:
-                self.reopen_at, self.is_closed = time.monotonic() + pause, True
+                self.reopen_at, self.is_closed = time.monotonic() + REOPEN_SECONDS, True
             unsent, in_flight = self._unsent, self._in_flight
             self._unsent, self._in_flight = OrderedDict(), {}
             for attempt in in_flight.values():

@@ -6,11 +6,10 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from .errors import ResultLost, Unsupported
+from .errors import ResultLost
 from .sessions import (
     APPLIED,
     EXPIRED,
-    MAX_SESSIONS,
     SessionCommand,
     bulk_digest,
     decode_result,
@@ -88,11 +87,6 @@ class Bulk:
                 self._results.append(None)
             self.applied += 1
         return True
-
-    def check_supported(self, expired: Any, begun: int) -> None:
-        """An older member passes a keyed command on without a session, so it expires although its session count is recent."""
-        if self.key and begun + MAX_SESSIONS > expired.sessions_begun:
-            raise Unsupported("nothing was applied: a key for `propose_many` needs sidecars of feature level 4")
 
     def all_results(self) -> list[bytes]:
         kept = [result for result in self._results if result is not None]

@@ -52,7 +52,6 @@ class Feed:
         self.refusal: Refusal | None = None
         # Why this build cannot run at the cluster's application version.
         self.unsupported: str | None = None
-        self._options = options
         self.thread = MachineThread()
         create = partial(Applier, new, self._connection, options)
         try:
@@ -133,17 +132,6 @@ class Feed:
             log.error("this state machine cannot run at the cluster's application version, and keeps retrying: %s", problem)
         self.problem, self.unsupported, self.refusal = problem, problem, None
 
-    def _accepts(self, welcome: Any) -> bool:
-        """Older members check no versions, and always run version 0."""
-        options = self._options
-        if options.supports(welcome.version):
-            return True
-        self._set_unsupported(
-            f"the member runs application version {welcome.version}, and this replica supports {options.min_version} to {options.version}: "
-            f"deploy a build that supports version {welcome.version}. Versions above 0 need sidecars at feature level 3"
-        )
-        return False
-
     def _receive(self) -> None:
         """Runs one stream until it breaks."""
         requests = Outbox()
@@ -156,11 +144,9 @@ class Feed:
         try:
             for response in stream:
                 if response.HasField("welcome"):
-                    if not self._accepts(response.welcome):
-                        return
                     while_connected.enter_context(following_leadership(self._connection, self.applier.changes.set_member_leads))
                 if response.HasField("load_snapshot"):
-                    loading = loading or Spool(on_disk=streaming.loads or streaming.has_other_load)
+                    loading = loading or Spool(on_disk=streaming.loads)
                     loading.append(response.load_snapshot.data)
                     if response.load_snapshot.last:
                         self._submit(self.applier.load, loading, response.load_snapshot, requests.put)

@@ -26,10 +26,10 @@ class Context:
     number: int
     """The command's position in the log. Numbers increase; retries leave gaps. They repeat after a restore from a backup: see `fencing_token`."""
     time_millis: int
-    """Milliseconds since the Unix epoch. It never decreases, and is 0 below feature level 2."""
+    """Milliseconds since the Unix epoch. It never decreases, and is 0 for a stored command without a time."""
     seed: int
-    """A random 64-bit number; the command's number below feature level 2. Do not use it for secrets."""
-    # Not a dataclass field: `repr`, `hash` and `asdict` must give what they give on replicas with an older library.
+    """A random 64-bit number; the command's number for a stored command without a seed. Do not use it for secrets."""
+    # Not a dataclass field: `repr`, `hash` and `asdict` may be part of a saved state, so their results must not change.
     version = 0
     """The application version in force at this command."""
 
@@ -99,7 +99,7 @@ class Methods:
             raise TypeError(f"{self.name}.apply must not be async: it runs on a thread of its own")
         self.takes_context = self._takes_context(apply, options.context)
         self.ignores_context = options.context is None and not self.takes_context and parameters(machine, "apply")[1:2] in (["context"], ["ctx"])
-        self.streaming = streaming.choose(machine, options.streaming, isinstance(machine, Durable), options.version > 0)
+        self.streaming = streaming.choose(machine, options.streaming, isinstance(machine, Durable))
         self.versioned = versioned_methods(machine, options, self.streaming)
         has_digest = "digest" in self.versioned or (has(machine, "digest") and accepts(attribute(machine, "digest"), 0))
         self.offers_digest = options.digest is not False and has_digest

@@ -119,7 +119,6 @@ class Proposer:
             command, *following = bulk.offer(begun)
             response, is_in_doubt = yield from self._send(command, terms, following, bulk.is_in_doubt())
             if not bulk.record(response, is_in_doubt):
-                bulk.check_supported(response, begun)
                 yield from _start_over(response, local is None and bulk.applied == 0, has_expired, terms.apply_by)
                 begun, has_expired = None, True
                 bulk.begin(os.urandom(16), 0)
@@ -203,7 +202,7 @@ def _check_length(length: int) -> None:
 def _start_over(response: Any, needs_count: bool, is_repeated: bool, deadline: Deadline) -> Steps[None]:
     """Waits until a command that has expired, and so was certainly not applied, may be proposed with a newer `begun`."""
     if needs_count and not response.HasField("sessions_begun"):
-        raise Unsupported("nothing was applied: proposing without a replica needs a newer sidecar, and a newer library in the replica's process")
+        raise Unsupported("nothing was applied: this pod's replica does not report its session count: run it with a current client library")
     if not deadline.allows_retry():
         raise TimeoutError("nothing was proposed in time: so many others propose that this session is forgotten again and again")
     if is_repeated:

@@ -86,7 +86,7 @@ class Reader:
         deadline = Deadline(timeout)
         while True:
             self._check_replica()
-            # Released programs make this call to learn whether they are the second replica, and would otherwise never be told.
+            # Programs make this call to learn whether they are the second replica, and would otherwise never be told.
             if not deadline.is_finite and (refusal := self._feed.lasting_refusal()):
                 raise AlreadyConnected(f"{refusal.details}. {REMEDY}")
             reason = self._feed.problem or self._why_not_replayed()

@@ -8,8 +8,7 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from . import snapshot
-from .codec import Codec, as_bytes
+from . import codec, snapshot
 from .machine import Context, Durable, Methods
 from .options import DEFAULTS, Options
 from .sessions import Sessions, parse_command
@@ -28,7 +27,6 @@ class Replica:
         self._new = new
         self.machine = new()
         self.methods = Methods(self.machine, options)
-        self._codec = Codec(self.methods.name, self.methods.streaming)
         self.is_durable = isinstance(self.machine, Durable)
         self.sessions = Sessions()
         self.cluster = self.number = self.term = 0
@@ -61,18 +59,18 @@ class Replica:
 
     def digest(self) -> bytes:
         digest = self._at_version(self.machine).digest()
-        digest = digest.encode() if isinstance(digest, str) else as_bytes(digest, "digest")
+        digest = digest.encode() if isinstance(digest, str) else codec.as_bytes(digest, "digest")
         return digest if len(digest) <= MAX_DIGEST_BYTES else hashlib.sha256(digest).digest()
 
     def save(self) -> Snapshot:
-        return Snapshot(self.sessions, self._codec.save(self._at_version(self.machine)))
+        return Snapshot(self.sessions, codec.save(self._at_version(self.machine), self.methods.streaming))
 
     def load(self, saved: Spool, number: int, term: int, version: int = 0) -> None:
         """Replaces the state, and closes `saved`."""
         self.version = version
         try:
             self.sessions, span = snapshot.parse(saved)
-            self._codec.load(lambda: self._at_version(self.machine if self.is_durable else self._renew()), saved, span)
+            codec.load(self._at_version(self.machine if self.is_durable else self._renew()), self.methods.streaming, saved, span)
         finally:
             saved.close()
         self.number, self.term = number, term

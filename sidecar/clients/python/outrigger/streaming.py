@@ -1,37 +1,34 @@
 """Chooses between `save` and `save_to`, and between `load` and `load_from`.
 
-A class that was written before streaming existed may use the two longer names for something else, such as a CSV export and import.
+A saved state does not record which method wrote it, so the choice depends only on the option `streaming` and on the methods' signatures.
 """
 
 from __future__ import annotations
 
-import dis
-import inspect
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from .inspection import accepts, attribute, has, parameters
+from .inspection import has, parameters
 
 
 class Streaming(NamedTuple):
-    """Which streaming methods are used, and whether the other method of each kind may turn out to be the right one."""
+    """Which streaming methods are used."""
 
     saves: bool
     loads: bool
-    has_other_save: bool = False
-    has_other_load: bool = False
+    # The machine also has `save` and `load`, and no option has chosen between the two pairs.
+    is_assumed: bool = False
 
     def methods(self) -> list[str]:
-        """The names of the methods that may be called."""
-        saves = ["save", "save_to"] if self.has_other_save else ["save_to" if self.saves else "save"]
-        loads = ["load", "load_from"] if self.has_other_load else ["load_from" if self.loads else "load"]
-        return saves + loads
+        """The names of the methods that are called."""
+        return ["save_to" if self.saves else "save", "load_from" if self.loads else "load"]
 
 
-def choose(machine: object, option: bool | None, is_durable: bool, is_versioned: bool) -> Streaming:
-    """`option` is the argument `streaming` of `start`. Raises TypeError if the machine lacks the methods that it asks for."""
+def choose(machine: object, option: bool | None, is_durable: bool) -> Streaming:
+    """`option` is the argument `streaming` of `start`. Raises TypeError if the machine lacks the methods that it asks for, or needs the option."""
     name = type(machine).__name__
+    has_basic_pair = has(machine, "save") and has(machine, "load")
     if option is False:
-        if not (has(machine, "save") and has(machine, "load")):
+        if not has_basic_pair:
             raise TypeError(f"streaming=False needs {name}.save and {name}.load: define both, or leave the option out")
         return Streaming(False, False)
     if option:
@@ -40,56 +37,14 @@ def choose(machine: object, option: bool | None, is_durable: bool, is_versioned:
         return Streaming(has(machine, "save_to"), has(machine, "load_from"))
     saves = _is_candidate(machine, "save_to", "writer", instead_of="save")
     loads = _is_candidate(machine, "load_from", "reader", instead_of="load")
-    # Only a class that works without streaming can predate it. `Durable` is no older than streaming.
-    if not (saves or loads) or is_durable or not (_is_usable(machine, "save", 0, is_versioned) and _is_usable(machine, "load", 1, is_versioned)):
+    if is_durable or not has_basic_pair:
         return Streaming(saves, loads)
-    if saves and loads:
-        return Streaming(True, True, has_other_save=True, has_other_load=True)
-    # `save` and `load` belong together, unless a subclass has replaced one of them and added the streaming counterpart of the other.
-    return Streaming(
-        saves and _override(machine, ("save_to", "load"), "save"),
-        loads and _override(machine, ("save", "load_from"), "load"),
-        has_other_save=saves,
-        has_other_load=loads,
-    )
-
-
-def rejects_binary_file(error: Exception) -> bool:
-    """Whether `save_to` failed because it expects another kind of argument, such as a csv.writer or a text file."""
-    phrases = ("BufferedWriter", "a bytes-like object is required, not 'str'")
-    return isinstance(error, (AttributeError, TypeError)) and any(phrase in str(error) for phrase in phrases)
+    if saves != loads:
+        basic, streamed = ("save", "save_to") if saves else ("load", "load_from")
+        raise TypeError(f"{name} has both `{basic}` and `{streamed}`: pass streaming=False to `start` to use `{basic}`, or streaming=True to use `{streamed}`")
+    return Streaming(saves, loads, is_assumed=saves)
 
 
 def _is_candidate(machine: object, method: str, parameter: str, instead_of: str) -> bool:
     """A class with `save` may have an unrelated `save_to(path)`, so the parameter's name decides if it has both."""
     return has(machine, method) and (not has(machine, instead_of) or parameters(machine, method)[:1] == [parameter])
-
-
-def _override(machine: object, methods: tuple[str, str], inherited: str) -> bool:
-    """Whether both methods are defined in subclasses of the class that defines `inherited`."""
-    classes = type(machine).__mro__
-
-    def depth(method: str) -> int:
-        return next((index for index, one in enumerate(classes) if method in vars(one)), 0)
-
-    return max(map(depth, methods)) < depth(inherited)
-
-
-def _is_usable(machine: object, method: str, arguments: int, is_versioned: bool) -> bool:
-    function = attribute(machine, method)
-    is_callable = callable(function) and (accepts(function, arguments) or (is_versioned and accepts(function, arguments + 1)))
-    return is_callable and not _is_stub(function, parameters(machine, method)[:arguments])
-
-
-def _is_stub(function: Any, needed: list[str]) -> bool:
-    """Whether a function only raises, refers to nothing outside itself, or ignores a parameter that it needs."""
-    code = getattr(inspect.unwrap(function), "__code__", None)
-    if code is None:
-        return False
-    instructions = list(dis.get_instructions(code))
-    exits = (one.opname for one in instructions if one.opname.startswith(("RETURN", "RAISE")) or one.opcode in dis.hasjrel + dis.hasjabs)
-    if next(exits, "") == "RAISE_VARARGS" or not (code.co_names or code.co_freevars):
-        return True
-    # Since Python 3.13, one instruction can name two variables.
-    operands = [one.argval if isinstance(one.argval, tuple) else (one.argval,) for one in instructions if one.opcode in dis.haslocal + dis.hasfree]
-    return any(name in code.co_varnames and not any(name in operand for operand in operands) for name in needed)

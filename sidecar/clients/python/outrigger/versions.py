@@ -20,7 +20,7 @@ def versioned_methods(machine: object, options: Options, streaming: Streaming) -
     lacking = [method for method in streaming.methods() if method not in methods]
     if lacking and options.min_version < options.version:
         definitions = " and ".join(f"{method}({', '.join(['self', *_PARAMETERS[method], 'version'])})" for method in lacking)
-        alternative = ", or pass streaming=True or False" if streaming.has_other_save or streaming.has_other_load else ""
+        alternative = ", or pass streaming=False" if streaming.is_assumed else ""
         raise TypeError(
             f"{type(machine).__name__} supports the versions {options.min_version} to {options.version}, "
             f"so it must save and load the layout of the version in force: define {definitions}{alternative}"

@@ -1,6 +1,6 @@
 //! Sends proposals in batches on one stream. A batch is whatever is queued, so no proposal waits for another.
 //!
-//! A proposal that the stream has not sent becomes a unary call. That serves older members, and reports connection errors exactly.
+//! A proposal that the stream has not sent becomes a unary call. That reports connection errors exactly.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::link::lock;
 use crate::member::{NOT_PROPOSED, OUTCOME_TRAILER};
@@ -29,8 +29,6 @@ const MAX_BATCHED_BYTES: usize = 16 << 10;
 const MESSAGE_BYTES: usize = 256 << 10;
 /// How long proposals are unary calls after a stream has failed.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
-/// The same for a member without batches, which may be upgraded while this process runs.
-const PROBE_AFTER: Duration = Duration::from_secs(60);
 
 type Outcome = Result<ProposeResponse, Status>;
 
@@ -118,7 +116,7 @@ impl Shared {
             }
             let Err(status) = self.run(channel.clone()).await;
             lock(&self.queue).pause(&status);
-            sleep(if status.code() == Code::Unimplemented { PROBE_AFTER } else { REOPEN_AFTER }).await;
+            sleep(REOPEN_AFTER).await;
             lock(&self.queue).is_paused = false;
         }
     }

@@ -14,8 +14,7 @@ use crate::{callback, version, watch};
 /// Proposes commands from a process that has no replica, such as a worker.
 ///
 /// Another process in the pod must run the [`Application`](crate::Application), which computes the results. To read, propose a command
-/// that changes nothing. With an older sidecar or replica, proposals fail with [`Error::is_unsupported`] once the cluster has seen
-/// 16,384 sessions; each idempotency key is a session.
+/// that changes nothing.
 #[derive(Debug)]
 pub struct Client(Proposer);
 

@@ -20,7 +20,6 @@ use crate::machine::{self, StateMachine};
 use crate::member::{Member, PAUSE, Stub, UNSUPPORTED_PAUSE};
 use crate::replica::{Loaded, Position, Replica};
 use crate::transfer::{self, Download};
-use crate::version;
 use crate::wire::apply_request::Kind as Request;
 use crate::wire::apply_response::Kind as Response;
 use crate::wire::report_failure_request::Operation;
@@ -145,7 +144,6 @@ impl<'a, M: StateMachine> Stream<'a, M> {
             };
             match response {
                 Response::Welcome(welcome) => {
-                    version::check_welcome::<M>(welcome.version)?;
                     tracing::info!(member = welcome.name, "connected to the member");
                     self.shared.update(|replica| replica.welcome(&welcome));
                     lock(&self.shared.link).connected(welcome.replay_up_to);

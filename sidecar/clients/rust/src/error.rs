@@ -70,8 +70,8 @@ impl Error {
         self.is_refused_with(Code::FailedPrecondition)
     }
 
-    /// Whether this is [`Refused`](Self::Refused) because the sidecar, or the library of the pod's replica, is too old for a
-    /// [`Client`](crate::Client) or for a bulk call with a key.
+    /// Whether this is [`Refused`](Self::Refused) because the pod's replica does not support a [`Client`](crate::Client), or the cluster's
+    /// feature level is too low for a bulk call with a key.
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         self.is_refused_with(Code::Unimplemented)
@@ -108,14 +108,10 @@ impl Error {
         )))
     }
 
-    pub(crate) fn no_bulk_keys() -> Self {
-        Self::Refused(Status::unimplemented("a key for a bulk call needs sidecars of feature level 4"))
-    }
-
     pub(crate) fn unsupported() -> Self {
         Self::Refused(Status::unimplemented(
-            "the member does not report its session count, which a process without a replica needs: upgrade the sidecar and the \
-             client library of this pod's replica",
+            "this pod's replica does not report its session count, which a process without a replica needs: run it with a current \
+             client library",
         ))
     }
 }

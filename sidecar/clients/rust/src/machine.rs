@@ -116,9 +116,9 @@ pub struct Context {
     /// The command's position in the log, from 1. Retries and skipped commands leave gaps. Numbers repeat after a backup is
     /// restored, so give other systems the [`fencing_token`](Self::fencing_token) instead.
     pub number: u64,
-    /// Milliseconds since the Unix epoch. It never decreases, and is 0 for commands from before feature level 2.
+    /// Milliseconds since the Unix epoch. It never decreases, and is 0 for a stored command without a time.
     pub time_millis: u64,
-    /// A seed for a random number generator; not for secrets. It is `number` for commands from before feature level 2.
+    /// A seed for a random number generator; not for secrets. It is `number` for a stored command without a seed.
     pub seed: u64,
     /// The application version in force at this command. Apply the command as every build of that version does.
     pub version: u32,
@@ -140,7 +140,7 @@ impl Context {
 
     /// Returns `(time_millis << 20) + number`, which rises with every command. It also rises across a restore, because the clock does.
     ///
-    /// It fits an `i64` but not a double, so send it as a string in JSON. Before feature level 2 it equals `number`.
+    /// It fits an `i64` but not a double, so send it as a string in JSON. For a command without a time it equals `number`.
     #[must_use]
     pub const fn fencing_token(&self) -> u64 {
         (self.time_millis << 20).wrapping_add(self.number)

@@ -81,14 +81,14 @@ impl<'a> Options<'a> {
 
     /// Fails with [`Error::is_key_reused`] if the key was first used for another command.
     ///
-    /// Both proposals must set this. An older sidecar or replica in the pod does not check, and returns the first result.
+    /// Both proposals must set this.
     pub const fn check_key(mut self) -> Self {
         self.check_key = true;
         self
     }
 
     /// Declares that the command makes the state smaller, so it may use the reserve when other commands are rejected for lack of
-    /// space. It has no effect before feature level 2.
+    /// space.
     pub const fn shrinks(mut self) -> Self {
         self.shrinks = true;
         self

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use crate::wire::session_result::Status;
 use crate::wire::{Session, SessionCommand, SessionResult, SessionState};
 
-pub(crate) const MAX_SESSIONS: u64 = 16_384;
+const MAX_SESSIONS: u64 = 16_384;
 /// The longest name of a session, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 256;
 const MAX_RESULT_BYTES: usize = 16 * 1024;

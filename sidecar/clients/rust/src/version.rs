@@ -3,7 +3,6 @@
 use std::io;
 
 use tokio::time::{Instant, timeout_at};
-use tonic::Status;
 
 use crate::callback::catch;
 use crate::error::Error;
@@ -49,18 +48,6 @@ pub(crate) fn check_declaration<M: StateMachine>(empty: &M) -> Result<(), String
         ));
     }
     Ok(())
-}
-
-/// Checks the version of a `Welcome`. A member that predates versions sends 0, and accepts every replica.
-pub(crate) fn check_welcome<M: StateMachine>(version: u32) -> Result<(), Status> {
-    let oldest = *M::supported_versions().start();
-    if version >= oldest {
-        return Ok(());
-    }
-    Err(Status::out_of_range(format!(
-        "the member is at application version {version}, and this replica needs at least {oldest}: upgrade the sidecar, or run a \
-         build that supports version {version}"
-    )))
 }
 
 /// Asks the member for the version in force, until [`TIMEOUT`].
@@ -123,12 +110,5 @@ mod tests {
             assert!(error.to_string().contains(text), "{error}");
         }
         Application::<Declared<2, 2, false>>::start(&address).unwrap();
-    }
-
-    #[test]
-    fn a_member_below_the_oldest_version_is_refused() {
-        let status = check_welcome::<Declared<1, 2, true>>(0).unwrap_err();
-        assert_eq!(status.code(), tonic::Code::OutOfRange);
-        check_welcome::<Declared<1, 2, true>>(1).unwrap();
     }
 }

@@ -10,7 +10,7 @@ use super::{Deadline, Outcome, Proposer, Sent, Session, check_key, check_length,
 use crate::callback;
 use crate::error::{BulkError, Error};
 use crate::link::{Link, Route};
-use crate::sessions::{MAX_SESSIONS, bulk_digest};
+use crate::sessions::bulk_digest;
 use crate::wire::{ProposeRequest, ProposeResponse, SessionCommand};
 
 /// The most that a member takes from one request.
@@ -58,10 +58,6 @@ impl Proposer {
             let needs_count = session.sequence == 1 && route == Route::Other;
             let Some(expired) = self.apply_in(&mut session, begun, bulk).await? else { return Ok(()) };
             session.idle = None;
-            // An older member passes a keyed command on without a session, so it expires although its session count is recent.
-            if bulk.key.is_some() && begun + MAX_SESSIONS > expired.sessions_begun() {
-                return Err(Error::no_bulk_keys());
-            }
             start_over(&expired, needs_count, std::mem::take(&mut is_first), bulk.deadline).await?;
         }
     }
