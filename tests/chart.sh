@@ -46,7 +46,7 @@ for golden in "$here"/golden/*.yaml; do
   [[ -e $here/values/$(basename "$golden") ]] || fail "$golden has no values"
 done
 
-# --- `helm upgrade --reuse-values` renders with a release's defaults, which lack every value that was added since
+# --- `helm upgrade --reuse-values` renders with the previous release's defaults, which lack every value that was added since
 cp -r "$chart" "$work/reused"
 # The changelog's step replaces the one default that is refused now.
 reuse() { sed 's/^defaultAccess: Open$/defaultAccess: Namespace/' "$1" >"$work/reused/values.yaml"; }
@@ -59,7 +59,7 @@ for values in tests/releases/*/values.yaml; do
     fail "$values renders differently with monitoring enabled: $(head -n 20 "$work/diff")"
 done
 
-# --- every alert names its runbook, and links to it only if runbookUrl is set; also with the values of each release
+# --- every alert names its runbook, and links to it only if runbookUrl is set; also with the values of the previous release
 pages=$(sed -n 's,^ *runbook: docs/,,p' "$chart/alerts.yaml")
 rules() { helm template outrigger "$work/reused" --show-only templates/metrics.yaml --set metrics.prometheusRule.enabled=true "$@"; }
 for values in "$chart/values.yaml" tests/releases/*/values.yaml; do

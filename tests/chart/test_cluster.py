@@ -57,7 +57,7 @@ def test_an_upgrade_renders_the_same_objects() -> None:
     assert helm(AUTH, "template", "store", CLUSTER) == helm(AUTH, "template", "store", CLUSTER, "--is-upgrade")
 
 
-def test_the_reused_defaults_of_each_release_render_the_same_objects(tmp_path: Path) -> None:
+def test_the_reused_defaults_of_the_previous_release_render_the_same_objects(tmp_path: Path) -> None:
     """`helm upgrade --reuse-values` renders with a release's defaults, which lack every value that was added since."""
     shutil.copytree(CLUSTER, tmp_path, dirs_exist_ok=True)
     released = sorted(ROOT.glob("tests/releases/*/cluster-values.yaml"))

@@ -9,6 +9,7 @@ mod client_code;
 mod conditions;
 mod crd;
 mod etcd;
+mod examples;
 mod generated;
 mod limits;
 mod links;
