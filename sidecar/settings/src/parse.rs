@@ -18,7 +18,7 @@ pub fn problem(problem: impl Into<String>, fix: impl Into<String>) -> Problem {
 
 /// One or more decimal numbers, each with the unit `ms`, `s`, `m` or `h`: `1.5s`, `1m30s`.
 ///
-/// `humantime` does not fit: it rejects `.5s` and `0.001h`, and reads `5M` as five months.
+/// No library fits. `humantime` rejects `.5s` and `0.001h`, and reads `5M` as five months. jiff rejects `.5s`, and `30s1m`, which the CRD admits.
 ///
 /// # Errors
 /// The text is malformed, or too large.

@@ -9,18 +9,13 @@ use std::io::{self, Read};
 pub fn read_text(mut reader: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     reader.read_to_end(&mut bytes)?;
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(str::to_owned),
-    };
-    let problem = "it is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8";
-    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, problem))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
+    // A byte order mark overrides the encoding, and is removed.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        let problem = "it is neither UTF-8 nor UTF-16 with a byte order mark: save it as UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+    }
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]
