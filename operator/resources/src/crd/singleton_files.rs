@@ -74,7 +74,7 @@ pub fn gate_port_name(port: &LeaderServicePort) -> String {
         name if name.len() <= 10 && !name.contains("--") => format!("gate-{name}"),
         name => {
             let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-            digest.as_ref().iter().take(5).fold("gate-".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+            format!("gate-{}", data_encoding::HEXLOWER.encode(digest.as_ref().split_at(5).0))
         }
     }
 }

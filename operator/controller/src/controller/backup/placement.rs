@@ -22,7 +22,7 @@ pub(crate) async fn kubernetes_id(
     let root = api.get_opt(ROOT_CA).await.doing(|| format!("reading ConfigMap {namespace}/{ROOT_CA}"))?;
     Ok(root.and_then(|root| root.data?.remove("ca.crt")).map(|certificate| {
         let digest = digest::digest(&digest::SHA256, certificate.as_bytes());
-        digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+        data_encoding::HEXLOWER.encode(digest.as_ref().split_at(4).0)
     }))
 }
 

@@ -116,7 +116,7 @@ pub(super) fn retry_connections(live: &RaftCluster, command: &mut Command) {
 pub(crate) fn driver<'a>(client: &'a Client, live: &RaftCluster, backup: &str) -> Driver<'a> {
     let request = format!("{} {} {backup}", live.uid().unwrap_or_default(), recovery::next_attempt(live));
     let digest = digest::digest(&digest::SHA256, request.as_bytes());
-    let short: String = digest.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let short = data_encoding::HEXLOWER.encode(digest.as_ref().split_at(4).0);
     Driver::of_cluster(client, live, format!("{}-verify-{short}", live.name_any()))
 }
 

@@ -115,7 +115,7 @@ fn without_nulls(mut object: Value) -> Value {
 /// It is stored on PVCs, so it must be the same in every build.
 fn hash(spec: &Value) -> String {
     let hash = digest(&SHA256, spec.to_string().as_bytes());
-    hash.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(hash.as_ref().split_at(8).0)
 }
 
 /// The labels by which the operator finds the PVCs of an application's template.

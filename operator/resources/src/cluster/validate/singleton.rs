@@ -162,7 +162,7 @@ fn version(container: &str, template: &Value) -> String {
     let mut template = template.clone();
     template.sort_all_objects();
     let digest = ring::digest::digest(&ring::digest::SHA256, format!("{container} {template}").as_bytes());
-    digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(digest.as_ref().split_at(8).0)
 }
 
 fn default_deadline(startup: Option<&Probe>, readiness: Option<&Probe>) -> Duration {
