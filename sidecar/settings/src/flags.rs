@@ -157,7 +157,7 @@ settings! {
     HOST_WHITELIST: "host-whitelist", "LIST", None, User,
         "Host names that plaintext HTTP requests may have, separated by commas, or * for all [default: *]";
     MAX_TXN_OPS: "max-txn-ops", "N", Some("128"), Field("spec.clients"),
-        "Maximum number of comparisons, or of operations per branch, in a transaction. Above 128, writes need feature level 2";
+        "Maximum number of comparisons, or of operations per branch, in a transaction";
     WATCH_PROGRESS_NOTIFY_INTERVAL: "watch-progress-notify-interval", "DURATION", Some("10m"), Field("spec.clients"),
         "How often an idle watcher that asked for progress notifications gets one, at least 100ms";
     MAX_CLIENT_CONNECTIONS: "max-client-connections", "N", Some("16384"), Field("spec.clients"),

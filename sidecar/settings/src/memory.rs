@@ -34,9 +34,9 @@ pub fn needed_bytes(quota_bytes: u64, app_limit_bytes: Option<u64>) -> u64 {
     data_bytes(quota_bytes, app_limit_bytes).saturating_add(FULL_BUFFERS_BYTES)
 }
 
-/// The limit that a member needs from feature level 2, when its keyspace takes `keyspace_bytes` of memory.
+/// The limit that a member needs when its keyspace takes `keyspace_bytes` of memory.
 ///
-/// Such a member keeps its values on disk. The keyspace counts twice, because the buffers grow with the limit too.
+/// A member keeps its values on disk. The keyspace counts twice, because the buffers grow with the limit too.
 #[must_use]
 pub fn needed_for_keyspace(keyspace_bytes: u64) -> u64 {
     keyspace_bytes.saturating_mul(2).saturating_add(MIN_BUFFERS_BYTES).max(MIN_LIMIT_BYTES)
@@ -58,7 +58,7 @@ pub struct ClientLimits {
 }
 
 impl ClientLimits {
-    /// What [`FULL_BUFFERS_BYTES`] covers. Sidecars of feature level 1 have these limits.
+    /// What [`FULL_BUFFERS_BYTES`] covers.
     pub const COVERED: Self = Self { connections: 1024, watch_streams: 3072 };
     /// The defaults without a memory limit.
     pub const DEFAULT: Self = Self { connections: DEFAULT_CONNECTIONS, watch_streams: DEFAULT_WATCH_STREAMS };

@@ -62,7 +62,7 @@ pub enum Directive {
     ReportFiles,
 }
 
-/// The response to a [`Directive`]. The wrapper of 0.3.0 closes the connection instead.
+/// The response to a [`Directive`].
 pub const ACCEPTED: &[u8] = b"\"Run\"";
 
 /// The state of a candidate's program.

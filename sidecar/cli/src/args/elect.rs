@@ -152,7 +152,7 @@ pub(crate) struct CheckArgs {
     pub(crate) path: String,
     #[arg(long, value_name = "NAME:VALUE")]
     pub(crate) header: Vec<String>,
-    /// Seconds until the probe fails. The default is for a pod template of 0.3.0, which does not state the probe's own
+    /// Seconds until the probe fails. The default is for a pod template that does not state the probe's own
     #[arg(long, env = TIMEOUT_VARIABLE, default_value_t = 300)]
     pub(crate) probe_timeout: u32,
 }
