@@ -144,7 +144,7 @@ impl Cloud {
         let problem = if parsed.query().is_some() || ::url::Url::parse(text).is_err() {
             "is invalid: expected https://HOST[:PORT][/PATH]"
         } else if !url::is_tls(&parsed) && !self.config.allow_plaintext {
-            "has no TLS: use https://, or set --store-allow-plaintext (allowPlaintext)"
+            "has no TLS: use https://, or set --s3-allow-plaintext (allowPlaintext)"
         } else {
             return Ok(parsed);
         };
@@ -179,7 +179,7 @@ impl Explain for Cloud {
                 (format!("check {endpoint} and the NetworkPolicies"), true)
             }
             Some(Trouble::UnknownAuthority | Trouble::Certificate(_)) => {
-                ("check its certificate, or add its CA to --store-ca-file (caConfigMap)".to_owned(), false)
+                ("check its certificate, or add its CA to --s3-ca-file (caConfigMap)".to_owned(), false)
             }
             Some(Trouble::Refused { status, code }) => match (code.as_str(), status) {
                 ("ContainerNotFound" | "NoSuchBucket", _) => {

@@ -112,7 +112,7 @@ async fn a_drill_and_an_empty_recreation_are_ambiguous_until_a_person_decides() 
     let of_empty = Backups::of(&empty, folder.path())?;
     of_empty.run("backup save --label=a").await?;
     backups.refuses(FETCH, "started empty").await?;
-    backups.refuses(&format!("{FETCH} --store-prefix=drill"), "use --folder-path").await?;
+    backups.refuses(&format!("{FETCH} --s3-prefix=drill"), "use --folder-path").await?;
     ensure!(of_empty.json("backup save --label=b --take-over").await?["warnings"] == json!([]));
     restores(&backups, "", 0).await
 }

@@ -79,7 +79,7 @@ pub(crate) struct SaveArgs {
     /// With --keep-last or --keep-days: also keep all files taken since this time, such as 2026-11-29T12:00:00Z
     #[arg(long, value_name = "TIME", env = "OUTRIGGER_KEEP_SINCE", value_parser = unix_seconds)]
     pub(crate) keep_since: Option<i64>,
-    /// The cluster was restored from a backup: do not warn about the files that older releases stored for earlier clusters with its name
+    /// The cluster was restored from a backup: do not warn about earlier clusters with its name whose folders have no history records
     #[arg(long, env = "OUTRIGGER_RESTORED")]
     pub(crate) restored: bool,
     /// Where the cluster runs, used in the file name. Beside the files of another site, backups are marked as unconfirmed until --take-over

@@ -21,22 +21,18 @@ pub(crate) struct StoreArgs {
     pub(crate) s3_bucket: Option<String>,
     /// Prefix of all object keys
     #[arg(long, value_name = "PREFIX", help_heading = STORE, env = "OUTRIGGER_S3_PREFIX", default_value = "")]
-    #[arg(visible_alias = "store-prefix")]
     pub(crate) s3_prefix: String,
     /// Use path-style URLs, which most servers other than AWS require
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_PATH_STYLE")]
     pub(crate) s3_path_style: bool,
     /// CA certificates to trust in addition to the public ones, in PEM
     #[arg(long, value_name = "FILE", help_heading = STORE, env = "OUTRIGGER_S3_CA_FILE")]
-    #[arg(visible_alias = "store-ca-file")]
     pub(crate) s3_ca_file: Option<PathBuf>,
     /// Allow http://: anyone on the network path can read every key
     #[arg(long, help_heading = STORE, env = "OUTRIGGER_S3_ALLOW_PLAINTEXT")]
-    #[arg(visible_alias = "store-allow-plaintext")]
     pub(crate) s3_allow_plaintext: bool,
     /// Abort an attempt after this long without traffic to or from the server
     #[arg(long, value_name = "DURATION", help_heading = STORE, env = "OUTRIGGER_S3_TIMEOUT", default_value = "60s")]
-    #[arg(visible_alias = "store-timeout")]
     pub(crate) s3_timeout: String,
     /// Use this container of Azure Blob Storage
     #[arg(long, value_name = "NAME", help_heading = STORE, env = "OUTRIGGER_AZURE_CONTAINER")]

@@ -33,7 +33,7 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
     if let Some(folder) = &args.folder {
         if !args.s3_prefix.is_empty() && args.folder_path.is_empty() {
             return Err(CliError::Usage(format!(
-                "--s3-prefix (--store-prefix) is {:?}, but does not apply to --folder: use --folder-path",
+                "--s3-prefix is {:?}, but does not apply to --folder: use --folder-path",
                 args.s3_prefix
             )));
         }
@@ -58,10 +58,7 @@ pub(super) fn open_with(args: &StoreArgs, default_retry: Duration) -> Result<(St
         endpoint: endpoint.clone(),
         authorities: args.s3_ca_file.clone(),
         allow_plaintext: args.s3_allow_plaintext,
-        patience: duration(
-            if provider.is_some() { "--store-timeout" } else { "--s3-timeout" },
-            &args.s3_timeout,
-        )?,
+        patience: duration("--s3-timeout", &args.s3_timeout)?,
         connect_retry,
         proxies: Proxies::from_env(variable),
     };
