@@ -1,4 +1,7 @@
 //! Chooses a proxy from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, by the conventions of Go programs such as kubectl.
+//!
+//! hyper-util's `Matcher` does not fit. It knows neither ports nor `*.` in `NO_PROXY`, applies `*` only to names, and connects directly if the
+//! proxy's URL is invalid.
 
 use std::net::IpAddr;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable as _};
 use tokio::time::Instant;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -27,18 +28,18 @@ impl ConnectRetry {
     /// The last error.
     pub async fn run<T, E, F: Future<Output = Result<T, E>>>(
         self,
-        mut attempt: impl FnMut() -> F,
+        attempt: impl FnMut() -> F,
         is_temporary: impl Fn(&E) -> bool,
     ) -> Result<T, E> {
-        let mut pause = FIRST_PAUSE;
-        loop {
-            match attempt().await {
-                Err(error) if is_temporary(&error) && self.start.elapsed() < self.period => {}
-                result => return result,
-            }
-            tokio::time::sleep(pause.min(self.period.saturating_sub(self.start.elapsed()))).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
-        }
+        let pauses = ExponentialBuilder::new()
+            .with_min_delay(FIRST_PAUSE)
+            .with_max_delay(LONGEST_PAUSE)
+            .without_max_times();
+        let until_end = move |_: &E, pause: Option<Duration>| {
+            let left = self.period.saturating_sub(self.start.elapsed());
+            pause.min(Some(left)).filter(|pause| !pause.is_zero())
+        };
+        attempt.retry(pauses).when(is_temporary).adjust(until_end).await
     }
 }
 
