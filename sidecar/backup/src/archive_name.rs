@@ -94,7 +94,7 @@ impl Base {
         format!("{}/{}.base", base_folder(cluster), mark.map_or(name.clone(), |mark| mark.after(&name)))
     }
 
-    /// The fingerprint of the keys that it is encrypted to. `None` if it is plaintext, or if 0.2.0 wrote it.
+    /// The fingerprint of the keys that it is encrypted to. `None` if it is plaintext, or if its name has no fingerprint.
     #[must_use]
     pub fn recipients(&self) -> Option<&str> {
         self.file.key.rsplit('/').next()?.split_once(RECIPIENTS)?.1.split('.').next()

@@ -9,7 +9,7 @@ use crate::archive::{Base, Chain, Point, Segment};
 use crate::history::History;
 use crate::name::{self, cluster_folder};
 use crate::record::{Position, Record};
-use crate::{Store, StoreError, Stored};
+use crate::{Store, StoreError, Stored, legacy};
 
 /// Room for thousands of replaced histories.
 const MAX_RECORD_BYTES: usize = 1 << 20;
@@ -92,6 +92,7 @@ impl Listing {
             }
             history.missing = positions.into_values().max();
             history.measure();
+            history.inferred = legacy::infer_record(&history);
             catalog.histories.push(History { folder, ..history });
         }
         let folder = folder.trim_matches('/');
@@ -179,6 +180,7 @@ impl Catalog {
     /// Adds a record that was just stored for a cluster ID.
     pub fn add_record(&mut self, id: &str, record: Record) {
         if let Some(history) = self.histories.iter_mut().find(|history| history.id() == id) {
+            history.inferred = None;
             return history.records.push(record);
         }
         let folder = name::under(&self.folder, id);

@@ -14,7 +14,7 @@ use crate::record::{Position, Record, Replacement, Seen, relative};
 pub struct Backup {
     /// Its file.
     pub file: Stored,
-    /// `None` if an older release wrote it, or if its Job was killed before the end.
+    /// `None` if the store has no position for it, as when its Job was killed before the end.
     pub position: Option<Position>,
     /// The Unix time in its name.
     pub(crate) named: i64,
@@ -45,6 +45,8 @@ pub struct History {
     /// Oldest first.
     pub chains: Vec<Chain>,
     pub(crate) records: Vec<Record>,
+    /// What the listing suggests while there is no record.
+    pub(crate) inferred: Option<Record>,
     /// The highest position whose backup is missing, and the key that records it.
     pub(crate) missing: Option<(Position, String)>,
     pub(crate) extent: Extent,
@@ -107,7 +109,7 @@ impl History {
         (id.len() == 16 && u64::from_str_radix(id, 16).is_ok()).then_some(home)
     }
 
-    /// `None` if an older release bootstrapped the cluster.
+    /// `None` if no record has one.
     #[must_use]
     pub fn ancestry(&self) -> Option<&Ancestry> {
         self.records.iter().find_map(|record| record.ancestry.as_ref())
@@ -211,14 +213,7 @@ impl History {
     /// Whether a rollback of all volumes has discarded the chain's end.
     #[must_use]
     pub fn has_discarded(&self, chain: &Chain) -> bool {
-        let end = chain.end();
-        if self.records.is_empty() {
-            let mut ends = self.chains.iter().map(Chain::end);
-            return ends.any(|later| {
-                later.chain > end.chain && later.millis > end.millis && later.index < end.index
-            });
-        }
-        self.records.iter().any(|record| record.discarded_chains.get(&end.chain) >= Some(&end.index))
+        self.records.iter().chain(&self.inferred).any(|record| record.discards(chain))
     }
 
     /// The chains that no rollback of the volumes has discarded, oldest first.
@@ -227,15 +222,8 @@ impl History {
     }
 
     pub(crate) fn is_valid(&self, backup: &Backup) -> bool {
-        if self.records.is_empty() {
-            let after_rollback =
-                self.chains.iter().rev().take_while(|chain| !self.has_discarded(chain)).last();
-            let after_rollback = after_rollback.filter(|_| self.valid_chains().count() < self.chains.len());
-            // A chain's number is the time of its start.
-            return after_rollback
-                .is_none_or(|chain| backup.taken() >= chain.end().chain.cast_signed() / 1000);
-        }
-        let mut discarded = self.records.iter().flat_map(|record| &record.discarded_backups);
+        let mut discarded =
+            self.records.iter().chain(&self.inferred).flat_map(|record| &record.discarded_backups);
         discarded.all(|name| name != relative(&backup.file.key))
     }
 

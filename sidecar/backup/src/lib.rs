@@ -16,6 +16,7 @@ pub mod encryption;
 mod error;
 mod folder;
 pub mod history;
+mod legacy;
 pub mod name;
 pub mod plan;
 mod proxy;

@@ -1,7 +1,7 @@
 //! What a backup is called: `PREFIX/NAMESPACE/CLUSTER/CLUSTER-ID/scheduled/20261129T120000Z-LABEL-ATTEMPT.db`.
 //!
 //! Files of the schedule have a folder of their own, in which old ones are deleted; what a person asked for is under `requested`. Each attempt has
-//! a key of its own, so that no two ever write the same one. The attempt may end with a [`Mark`], which older releases read as part of it.
+//! a key of its own, so that no two ever write the same one. The attempt may end with a [`Mark`].
 
 use md5::{Digest as _, Md5};
 use outrigger_proto::ancestry::cluster_id;

@@ -14,6 +14,7 @@ pub use self::end::{End, Input, Source};
 use crate::archive::{Chain, Point, Target};
 use crate::catalog::Catalog;
 use crate::history::{Backup, History};
+use crate::legacy;
 use crate::name::cluster_ids;
 use crate::record::Basis;
 
@@ -133,7 +134,7 @@ pub enum Refusal {
         "the archive's times run backwards around {0}, because a clock was wrong: find the revision with `outrigger backup log`, and use --to-revision"
     )]
     Clock(Target),
-    /// In the store of an older release, times and indexes give different orders.
+    /// In a history without records, times and indexes give different orders.
     #[error(
         "times and log positions disagree on whether {backup} or the archive is newer, so a clock was wrong or the volumes were rolled back: restore that file with --key, or the archive with --to-revision {revision}"
     )]
@@ -246,11 +247,8 @@ pub struct Origin<'a> {
 /// A person has given up the `discarded` cluster IDs.
 #[must_use]
 pub fn superseding<'a>(own: &'a Catalog, origin: Origin<'_>, discarded: &[String]) -> Option<&'a History> {
-    let follows = |history: &History| {
-        let last = history.extent.millis.as_ref().map(|millis| millis.end() / 1000);
-        // Without an ancestry, any newer history may have come from there.
-        history.descends_from(origin.id) || (history.ancestry().is_none() && last > origin.taken)
-    };
+    let follows =
+        |history: &History| history.descends_from(origin.id) || legacy::may_descend_from(history, origin);
     let discarded: Vec<String> = discarded.iter().flat_map(|text| cluster_ids(text)).collect();
     let mut others = own
         .current()

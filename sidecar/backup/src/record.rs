@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use outrigger_proto::ancestry::Ancestry;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::Chain;
 use crate::name::{cluster_folder, fingerprint, taken, under};
 use crate::{Store, StoreError};
 
@@ -16,7 +17,7 @@ pub struct Record {
     pub(crate) format: u32,
     /// By the writer's clock. It can make a time ambiguous, but never selects a history.
     pub(crate) written_millis: i64,
-    /// `None` if an older release bootstrapped the cluster.
+    /// `None` if the members have recorded none.
     pub(crate) ancestry: Option<Ancestry>,
     /// On Kubernetes, a site that the user has named is followed by `@` and the Kubernetes cluster's fingerprint.
     pub(crate) site: Option<String>,
@@ -39,7 +40,7 @@ pub(crate) struct Replacement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Basis {
-    /// The files of an older release suggest it.
+    /// The files of a history without records suggest it.
     Inferred,
     /// The successor was restored from the same family of histories, as the same RaftCluster.
     Restored,
@@ -63,6 +64,12 @@ impl Record {
     pub fn file(&self, cluster: &str) -> (String, Vec<u8>) {
         let content = format!("{:#}\n", serde_json::json!(self)).into_bytes();
         (key(cluster, &content), content)
+    }
+
+    /// Whether it says that a rollback of all volumes has discarded the chain's end.
+    pub(crate) fn discards(&self, chain: &Chain) -> bool {
+        let end = chain.end();
+        self.discarded_chains.get(&end.chain) >= Some(&end.index)
     }
 
     pub(crate) fn is_key(key: &str) -> bool {

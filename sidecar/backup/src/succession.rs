@@ -11,6 +11,7 @@ use outrigger_proto::ancestry::Ancestry;
 
 use crate::catalog::Catalog;
 use crate::history::History;
+use crate::legacy;
 use crate::record::{Basis, FORMAT, Record, Replacement, Seen, relative};
 
 /// The most histories that a warning names, so that it fits in an Event.
@@ -49,43 +50,12 @@ impl History {
     pub(crate) fn replaces(&self, other: &Self) -> Option<Basis> {
         let holds = |it: &&Replacement| it.basis == Basis::Retired || !other.has_gone_past(it.seen);
         let recorded = self.replacements().filter(|it| it.cluster == other.id()).filter(holds);
-        let is_inferred =
-            || self.records.is_empty() && !other.is_after(self.id()) && self.seems_to_follow(other);
-        recorded.map(|it| it.basis).max().or_else(|| is_inferred().then_some(Basis::Inferred))
+        recorded.map(|it| it.basis).max().or_else(|| legacy::replaces(self, other).then_some(Basis::Inferred))
     }
 
     /// Whether a record shows that it came after this cluster ID.
-    fn is_after(&self, id: &str) -> bool {
+    pub(crate) fn is_after(&self, id: &str) -> bool {
         self.descends_from(id) || self.replacements().any(|it| it.cluster == id)
-    }
-
-    /// Whether times, revisions and marks all say that this history is the successor. Releases before 0.3.0 stored nothing else.
-    fn seems_to_follow(&self, other: &Self) -> bool {
-        let times = |it: &Self| it.extent.millis.clone().or(it.started_millis().map(|at| at..=at));
-        let Some((own, theirs)) =
-            times(self).zip(times(other)).filter(|(own, theirs)| own.end() > theirs.end())
-        else {
-            return false;
-        };
-        let is_copy = |it: &Self| it.marks().next().is_some() && !it.is_confirmed();
-        if is_copy(self) != is_copy(other) {
-            return is_copy(other);
-        }
-        let revisions = self.extent.revisions.as_ref().zip(other.extent.revisions.as_ref());
-        // The names of backups have whole seconds.
-        theirs.end() / 1000 <= own.start() / 1000
-            && revisions.is_none_or(|(own, theirs)| own.start() > theirs.end())
-            && self.continues_site_of(other)
-    }
-
-    /// Whether it has run at the other one's site, or a person has confirmed that it takes over.
-    fn continues_site_of(&self, other: &Self) -> bool {
-        if other.sites().next().is_none() {
-            return self.sites().next().is_none() || self.marks().any(|mark| mark.is_none());
-        }
-        // At another site, a backup is confirmed only after a take-over.
-        self.sites().any(|site| other.sites().any(|theirs| theirs == site))
-            || self.marks().flatten().any(|mark| mark.is_confirmed)
     }
 
     /// Whether a record says that it has replaced the other one, and no inference was needed for that.
@@ -130,8 +100,9 @@ impl Writer {
         let blank = History::default();
         let own = catalog.history(&self.cluster).unwrap_or(&blank);
         let is_ahead = |index: u64| self.confirmed_index.is_some_and(|confirmed| index > confirmed);
-        // Without a record, a discarded chain is only inferred, and the first record ends that.
-        let chains = own.chains.iter().filter(|chain| own.records.is_empty() || !own.has_discarded(chain));
+        // The first record ends the inference, so it names the chains that were inferred to be discarded too.
+        let chains =
+            own.chains.iter().filter(|chain| own.records.iter().all(|record| !record.discards(chain)));
         let chains = chains.map(|chain| chain.end()).filter(|end| is_ahead(end.index));
         let backups =
             own.valid_backups().filter(|backup| backup.position.is_some_and(|at| is_ahead(at.index)));
@@ -227,7 +198,7 @@ impl Writer {
         catalog.current().into_iter().rev().filter(|other| other.id() != self.cluster).collect()
     }
 
-    /// The cluster at another site that the writer may be a copy of. Its files are then marked, which keeps older releases from choosing them.
+    /// The cluster at another site that the writer may be a copy of. Its files are then marked as unconfirmed.
     #[must_use]
     pub fn original<'a>(&self, catalog: &'a Catalog) -> Option<&'a History> {
         if self.site.is_none()
@@ -260,7 +231,7 @@ impl Writer {
         let original = self.original(catalog);
         let started_empty = self.ancestry.as_ref().is_some_and(|ancestry| ancestry.from.is_empty());
         if is_restored && started_empty && original.is_none() {
-            rivals.retain(|other| !other.records.is_empty());
+            rivals.retain(|other| !legacy::is_unrecorded(other));
         }
         if rivals.is_empty() {
             return None;

@@ -23,7 +23,7 @@ pub(super) fn read(buckets: &Buckets<'_>) -> Result<Auth, Problem> {
     let is_enabled = buckets.get(STATE, ENABLED)?.is_some_and(|enabled| enabled == [1]);
     let revision = buckets.get(STATE, REVISION)?.map(<[u8; 8]>::try_from).transpose();
     let revision = revision.map_err(|_| Problem::Content("the auth revision cannot be decoded"))?;
-    // Backups of earlier releases have none.
+    // A file need not have one.
     let revision = revision.map_or(1, u64::from_be_bytes).max(1);
     let mut loader = AuthLoader::default();
     loader.add(AuthRecord::State(StoredState { is_enabled, revision }))?;

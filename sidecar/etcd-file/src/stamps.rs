@@ -3,7 +3,7 @@
 //! The bucket `outrigger` has the keys `format` and `time` (of the last command), `u64` each. The bucket `outrigger_stamps` has, by the number of each
 //! command, its time and seed (`u64` each) and 1 if it is skipped, otherwise 0. Numbers are big-endian. A file without `format` has none of this.
 //!
-//! Release 696bd0b ignores all of it. A skipped command is stored without its bytes, so that release does not bring it back either.
+//! A skipped command is stored without its bytes.
 
 use std::io::{Seek, Write};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -8,8 +8,7 @@ use super::{METADATA, OWN};
 
 /// The key of [`Versions::encode`] in the bucket `outrigger`.
 ///
-/// The release of feature level 1 ignores the format number, and would give the state to any replica. It does reject metadata that is not JSON, so the
-/// versions take the place of the empty metadata key, which no cluster can have.
+/// It takes the place of the empty metadata key, which no cluster can have.
 pub(super) const KEY: &[u8] = METADATA;
 
 /// The pair for the bucket `outrigger`.

@@ -3,12 +3,10 @@
 use std::cmp::Reverse;
 
 use super::{Refusal, Step};
-use crate::archive::{Chain, Point};
+use crate::archive::Chain;
 use crate::catalog::Catalog;
 use crate::history::{Backup, History};
-
-/// A backup without a quorum is behind the archive although it is later. Beyond this, the volumes may have been rolled back instead.
-const MAX_STALE_MILLIS: i64 = 3_600_000;
+use crate::legacy;
 
 /// The ways to the end of a history.
 #[derive(Debug)]
@@ -48,12 +46,7 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
     if let Some(backup) = backup.filter(|backup| backup.position.is_none()) {
         return Ok(Step::Inspect(backup));
     }
-    if let Some((backup, end)) = backup.zip(chain.map(Chain::end))
-        && history.records.is_empty()
-        && backup.point().is_some_and(|point| are_unordered(point, end))
-    {
-        return Err(Refusal::Unordered { backup: backup.file.key.clone(), revision: end.revision });
-    }
+    legacy::check_order(history)?;
     let mut index =
         backup.and_then(Backup::point).into_iter().chain(chain.map(Chain::end)).map(|end| end.index).max();
     let mut sources = sources_of(history, u64::MAX);
@@ -81,12 +74,6 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
     sources.extend(catalog.parents(history).flat_map(|(parent, last)| sources_of(parent, last)));
     let lost_log = chain.filter(|chain| chain.segments.is_empty()).and_then(Chain::problem);
     Ok(Step::End(End { index, sources, obstacle, lost_log }))
-}
-
-/// Whether the one with the lower index is clearly the later one. A chain's number is the time of its start.
-const fn are_unordered(backup: Point, archive: Point) -> bool {
-    (archive.index < backup.index && archive.chain.cast_signed() > backup.millis + 1000)
-        || (backup.index < archive.index && backup.millis > archive.millis + MAX_STALE_MILLIS)
 }
 
 /// The sources that end at the entry `last` or before it. Of two that reach as far, a backup is quicker.
