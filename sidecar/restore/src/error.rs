@@ -162,8 +162,6 @@ pub struct MemberError {
 pub enum MemberErrorKind {
     /// The client's own certificate cannot be used.
     Certificate,
-    /// The member is too old for this request.
-    Unimplemented,
     /// The member does not have the requested log entry.
     OutOfRange,
     /// A retry may succeed.

@@ -83,7 +83,6 @@ fn failed(error: CliError) -> RestoreError {
     let kind = match &error {
         error if error.is_temporary() => MemberErrorKind::Temporary,
         CliError::Certificates { .. } => MemberErrorKind::Certificate,
-        CliError::Refused { code: Code::Unimplemented, .. } => MemberErrorKind::Unimplemented,
         CliError::Refused { code: Code::OutOfRange, .. } => MemberErrorKind::OutOfRange,
         _ => MemberErrorKind::Permanent,
     };
@@ -105,7 +104,6 @@ mod tests {
         let file = CliError::File { path: "a.db".into(), done: "read", source: io::Error::other("gone") };
         for (error, expected) in [
             (refused(Status::unavailable("no leader")), Some(MemberErrorKind::Temporary)),
-            (refused(Status::unimplemented("old")), Some(MemberErrorKind::Unimplemented)),
             (refused(Status::out_of_range("compacted")), Some(MemberErrorKind::OutOfRange)),
             (file, Some(MemberErrorKind::Permanent)),
             (RestoreError::Usage("a directory".to_owned()).into(), None),

@@ -20,7 +20,7 @@ use crate::{now_millis, record};
 /// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::backup::archiver::follow";
 
-/// A member waits up to a second for a quorum. One of 0.2.0 or 0.3.0 first waits as long for an entry.
+/// A member waits up to a second for a quorum.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The member that still has the entries may be restarting.
 const ROUNDS_BEFORE_GAP: u32 = 3;
@@ -60,10 +60,6 @@ impl Archiver<'_> {
             match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
                 Ok(()) => {}
                 Err(error @ RestoreError::File { .. }) => return Err(error),
-                Err(error) if error.is_member(MemberErrorKind::Unimplemented) => self.set_problem(
-                    Part::Reading,
-                    Some(format!("{} is too old for continuous backup: upgrade it", member.status.name)),
-                ),
                 Err(error) => {
                     is_refused |= error.is_member(MemberErrorKind::OutOfRange);
                     self.set_problem(Part::Reading, Some(error_chain(&error)));
