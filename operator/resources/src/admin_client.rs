@@ -17,9 +17,9 @@ use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::direct_singleton_request::Directive;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, DirectSingletonRequest, FormRequest, FoundFromRequest, FoundRequest,
-    RestoreRequest, ScrubRequest, SingletonRequest, SingletonResponse, StagePreviousRequest, StageRequest,
-    Staged, StatusRequest, StatusResponse, TransferRequest,
+    AbandonRequest, AdmitRequest, DirectSingletonRequest, FormRequest, RestoreRequest, ScrubRequest,
+    SingletonRequest, SingletonResponse, StagePreviousRequest, StageRequest, Staged, StatusRequest,
+    StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
 use tokio::net::TcpStream;
@@ -162,32 +162,12 @@ impl AdminClients {
         call.finish(client.status(call.request(StatusRequest {}))).await
     }
 
-    /// Makes a member with an empty disk the founder of a cluster.
+    /// Makes a member with an empty disk the founder of a cluster, which begins with its staged file if the request names one.
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn found(&self, at: &Callee, request: FoundRequest) -> Result<(), AdminError> {
-        let call = self.change("Found", at);
-        let mut client = self.client(at)?;
-        call.finish(client.found(call.request(request))).await.map(drop)
-    }
-
-    /// Makes a member with an empty disk the founder of a cluster that begins with its staged file.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn found_from(&self, at: &Callee, request: FoundFromRequest) -> Result<(), AdminError> {
-        // The member reads and writes all keys before it answers.
-        let call = self.long("FoundFrom", at);
-        let mut client = self.client(at)?;
-        call.finish(client.found_from(call.request(request))).await.map(drop)
-    }
-
-    /// As [`Self::found_from`], with exclusions or without a file.
-    ///
-    /// # Errors
-    /// See [`AdminError`]; older sidecars fail with `Unimplemented`.
     pub async fn restore(&self, at: &Callee, request: RestoreRequest) -> Result<(), AdminError> {
+        // The member reads and writes all keys before it answers.
         let call = self.long("Restore", at);
         let mut client = self.client(at)?;
         call.finish(client.restore(call.request(request))).await.map(drop)
@@ -279,7 +259,7 @@ impl AdminClients {
     /// Lists the candidates of `spec.singleton`.
     ///
     /// # Errors
-    /// See [`AdminError`]; older sidecars fail with `Unimplemented`.
+    /// See [`AdminError`].
     pub async fn singleton(&self, at: &Callee, cluster_id: u64) -> Result<SingletonResponse, AdminError> {
         let Deadlines { connect, status: deadline, .. } = self.deadlines;
         let call = Call { name: "Singleton", address: &at.address, connect, deadline };

@@ -57,7 +57,7 @@ pub enum FoundingRefusal {
     },
     /// An empty cluster would be founded in place of one that begins with the staged file.
     #[error(
-        "snapshot {sha256} is staged on this disk: bootstrap the cluster from it (FoundFrom), or drop it first (Stage with total_bytes 0)"
+        "snapshot {sha256} is staged on this disk: bootstrap the cluster from it (Restore), or drop it first (Stage with total_bytes 0)"
     )]
     HasStaged {
         /// The staged file's digest.

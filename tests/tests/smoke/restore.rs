@@ -89,7 +89,7 @@ async fn a_founder_that_is_killed_around_its_founding_has_all_keys_of_the_staged
     let is_back = async || Ok(cluster.member(0)?.status().await?.staged.context("it is gone")?);
     ensure!(cluster.seen("the staged file after a kill", is_back).await? == staged);
     let refused = cluster.member(0)?.admin()?.found(request.clone()).await.expect_err("an empty cluster");
-    ensure!(refused.message().contains("FoundFrom"), "{refused}");
+    ensure!(refused.message().contains("Restore"), "{refused}");
     let from = |sha256: &[u8]| FoundFromRequest {
         founding: Some(request.clone()),
         sha256: sha256.to_vec().into(),

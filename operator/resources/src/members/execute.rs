@@ -37,7 +37,7 @@ pub async fn call(
                 exclude_leased_keys: exclude.leased_keys,
                 exclude_prefixes: exclude.prefixes.into_iter().map(Into::into).collect(),
             };
-            bootstrap(clients, &at(pod), request).await?;
+            clients.restore(&at(pod), request).await?;
         }
         Step::Unstage { pod, member } => clients.unstage(&at(pod), member.get()).await?,
         Step::Scrub { pod } => clients.scrub(&at(pod)).await?,
@@ -70,29 +70,6 @@ pub async fn call(
         | Step::RestartPod { .. }) => return Ok(Work::Ours(step)),
     }
     Ok(Work::Called)
-}
-
-/// Uses the oldest call that can express the request, so that older sidecars can bootstrap too.
-async fn bootstrap(
-    clients: &AdminClients,
-    at: &Callee,
-    request: v1::RestoreRequest,
-) -> Result<(), AdminError> {
-    if request.exclude_leased_keys || !request.exclude_prefixes.is_empty() {
-        return clients.restore(at, request).await;
-    }
-    let v1::RestoreRequest { founding, sha256, revision_bump, .. } = request.clone();
-    if !sha256.is_empty() {
-        return clients.found_from(at, v1::FoundFromRequest { founding, sha256, revision_bump }).await;
-    }
-    if revision_bump > 0 {
-        match clients.restore(at, request).await {
-            // An older sidecar starts an empty cluster at revision 1, as it always has.
-            Err(AdminError::Failed { code: tonic::Code::Unimplemented, .. }) => {}
-            result => return result,
-        }
-    }
-    clients.found(at, founding.unwrap_or_default()).await
 }
 
 fn found_request(permit: &Permit, roster: &facts::Roster, seeds: Vec<facts::Peer>) -> v1::FoundRequest {
