@@ -10,7 +10,7 @@ const MAX_IDS: usize = 64;
 /// What the bootstrapping member knew about the origin of its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ancestry {
-    /// The cluster that this describes. An older release copies the key into the cluster that it restores.
+    /// The cluster that this describes. A stored key may describe another one, from whose backup it was copied.
     pub cluster: String,
     /// The clusters that the data came through, nearest first; empty for a cluster that started empty.
     ///

@@ -21,7 +21,7 @@ pub struct Record {
     pub source: String,
     /// The revision of etcd that the copy has reached.
     pub revision: i64,
-    /// etcd's auth revision before the snapshot. Release 0.3.0 recorded 0 for etcd 3.4.
+    /// etcd's auth revision before the snapshot. A stored record may have 0 for etcd 3.4.
     pub auth_revision: u64,
     /// The revision at which this cluster has the same keys.
     pub first_revision: i64,

@@ -5,7 +5,7 @@
 
 mod application;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use self::application::application;
 pub use self::application::{ApplicationJson, DivergenceJson, NextVersionJson, VersionRangeJson};
@@ -104,7 +104,7 @@ pub struct StatusJson {
     pub tombstones: Vec<String>,
     /// Ids of clusters that its disk abandoned.
     pub abandoned: Vec<String>,
-    /// Whether this version can exclude keys from a restore.
+    /// Always true. The plugin of 0.4.0 excludes no keys from a restore without it.
     pub can_exclude_keys: bool,
     /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -184,7 +184,6 @@ pub struct MemberJson {
     /// How often a message could not be sent to it.
     pub send_failures: u64,
     /// The last such failure, until a message gets through.
-    #[serde(deserialize_with = "send_error")]
     pub last_send_error: Option<SendErrorJson>,
     /// Alias of `last_send_error.ms_ago`; 0 without an error.
     pub last_send_error_ms_ago: i64,
@@ -198,20 +197,6 @@ pub struct SendErrorJson {
     pub text: String,
     /// Its age in milliseconds.
     pub ms_ago: i64,
-}
-
-/// Also accepts the plain string that release 7259569 prints, which is empty without an error.
-fn send_error<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SendErrorJson>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Encoding {
-        Text(String),
-        Object(Option<SendErrorJson>),
-    }
-    Ok(match Encoding::deserialize(deserializer)? {
-        Encoding::Text(text) => (!text.is_empty()).then_some(SendErrorJson { text, ms_ago: 0 }),
-        Encoding::Object(error) => error,
-    })
 }
 
 /// An id as 16 hexadecimal digits.
@@ -234,13 +219,7 @@ impl StatusJson {
     /// The name of the leader, if the member knows it.
     #[must_use]
     pub fn leader_name(&self) -> Option<&str> {
-        let name = match &self.leader {
-            Some(leader) => leader.name.as_deref()?,
-            // Release 7259569 prints only `leader_id`.
-            None => {
-                &self.members.iter().find(|member| !member.id.is_empty() && member.id == self.leader_id)?.name
-            }
-        };
+        let name = self.leader.as_ref()?.name.as_deref()?;
         (!name.is_empty()).then_some(name)
     }
 
