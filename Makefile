@@ -89,8 +89,7 @@ test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 a
 	@$(call test-libraries,libraries)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py --tools $(FILTER)
 
-test-upgrades: deps ## Build each release from git, and upgrade a cluster from it under load (needs Go)
-	@for release in tests/releases/[0-9a-f]*/; do bash tests/releases/build.sh "$$(basename "$$release")"; done
+test-upgrades: deps ci-release ## Build the previous release from git, upgrade a cluster from it under load, and roll it back (needs Go)
 	@$(call test-processes,upgrades)
 	@$(call test-libraries,release)
 

@@ -2,8 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
 use tonic::transport::Channel;
 
 use crate::binaries;
@@ -30,6 +32,8 @@ pub const FOURTH: Release = Release { commit: "d33a03ca", features: Features::Le
 pub const FIFTH: Release = Release { commit: "a75ce7b6", features: Features::Level3 };
 /// Version 0.4.0, which closes feature level 4 and adds a singleton's files. Only its stored data is recorded.
 pub const SIXTH: Release = Release { commit: "7a70a7ce", features: Features::Level4 };
+/// The only release whose binaries are tested: it can be upgraded without a stop, and rolled back to.
+pub const PREVIOUS: Release = SIXTH;
 /// All releases, oldest first.
 pub const ALL: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 /// The releases whose interfaces, examples and Kubernetes objects are recorded too.
@@ -82,6 +86,17 @@ impl Release {
     #[must_use]
     pub fn fixtures(self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(self.commit).join("data")
+    }
+
+    /// Extracts the fixture `name` into a new folder.
+    ///
+    /// # Errors
+    /// When there is no such fixture.
+    pub fn extract(self, name: &str) -> Result<TempDir> {
+        let (archive, folder) = (self.fixtures().join(name).with_extension("tar.gz"), tempfile::tempdir()?);
+        let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
+        ensure!(status.success(), "cannot extract {}", archive.display());
+        Ok(folder)
     }
 }
 

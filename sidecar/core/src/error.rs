@@ -41,6 +41,16 @@ pub enum Refusal {
     /// The cluster is not formed yet: no client is served.
     #[error("the cluster is not formed yet")]
     NotFormed,
+    /// The cluster's data is from an older version, and no leader has raised its feature level yet: no client is served.
+    #[error(
+        "the cluster has feature level {level}, and this version serves from level {} on: a leader raises it once a majority of the voters \
+         runs this version",
+        Level::OLDEST
+    )]
+    BelowOldestLevel {
+        /// The cluster's level.
+        level: Level,
+    },
     /// The member is stopping, or was removed.
     #[error("server stopped")]
     Stopped,

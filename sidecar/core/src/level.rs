@@ -5,25 +5,23 @@
 //! replicated level, and a command above the cluster's level is refused before it is proposed. The leader raises the cluster's level
 //! once all members have understood the higher one for a while; from then on, a member of an older build
 //! stops at the entry that raised it.
+//!
+//! There is a floor, [`Level::OLDEST`]. A member refuses the handshake of a peer that understands less, and serves no client until the
+//! cluster has it. The lower levels remain only because their entries may still be in a log, and must apply as they did.
 
 /// A feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// The level of release 7259569, which predates levels and writes none: keys and transactions, in the first snapshot layout.
+    /// The level of release 7259569, which predates levels and writes none. It has no limit on the keys that a transaction compares.
     pub const ZERO: Self = Self(0);
-    /// The level of release 696bd0b. It is closed: it gains no kind of log entry and no format.
-    pub const FIRST: Self = Self(1);
-    /// The level of release c27cb4c8, which is closed too. It adds automatic compactions with a summary, users and roles, the time, seed,
-    /// reserve and skipping of application commands, value files, and snapshot formats 2 and 3.
-    pub const SECOND: Self = Self(2);
-    /// The level of releases d33a03ca (0.2.0) and a75ce7b6 (0.3.0), which is closed too. It adds lost values, application versions, batches of application
-    /// commands, and snapshot format 4.
+    /// The level of releases d33a03ca (0.2.0) and a75ce7b6 (0.3.0). It is the first whose state records lost values.
     pub const THIRD: Self = Self(3);
-    /// The level of release 7a70a7ce (0.4.0), which is closed too. It adds idempotency keys with snapshot format 5, the list of arbiters, and
-    /// the amendment of a migrated keyspace.
+    /// The level of release 7a70a7ce (0.4.0). It is closed: it gains no kind of log entry and no format.
     pub const FOURTH: Self = Self(4);
+    /// The lowest level at which this build serves, and which it demands of its peers.
+    pub const OLDEST: Self = Self::FOURTH;
     /// The highest level that this build understands.
     pub const UNDERSTOOD: Self = Self::FOURTH;
 
@@ -36,7 +34,7 @@ impl Level {
 
 impl Default for Level {
     fn default() -> Self {
-        Self::FIRST
+        Self::OLDEST
     }
 }
 

@@ -143,9 +143,6 @@ pub struct SavedState {
 
 impl SavedState {
     /// The [`founding_header`] of a cluster that begins with this state.
-    ///
-    /// Users and roles need feature level 2 from the start, so that members that cannot enforce them do not join. So do stamped or skipped
-    /// application commands, and values in files. Application versions need level 3, and idempotency keys level 4.
     #[must_use]
     pub fn founding_header(
         &self,
@@ -153,23 +150,7 @@ impl SavedState {
         founder: &Route,
         roster: &[RosterEntry],
     ) -> SnapshotHeader {
-        let mut header = founding_header(cluster, founder, roster, &self.metadata);
-        if (!self.view.auth().is_unused()
-            || self.view.app_log().needs_level_two()
-            || self.view.stored_bytes() > 0)
-            && let Some(membership) = Membership::decode(&header.membership)
-        {
-            let log = self.view.app_log();
-            let level = if !log.keys().is_unused() {
-                Level::FOURTH
-            } else if log.versions().is_empty() {
-                Level::SECOND
-            } else {
-                Level::THIRD
-            };
-            header.membership = Membership { level, ..membership }.encode();
-        }
-        header
+        founding_header(cluster, founder, roster, &self.metadata)
     }
 
     /// Adds a metadata key that nobody has checked yet.

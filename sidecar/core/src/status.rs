@@ -1,7 +1,9 @@
 //! A node's status: one consistent set of facts for the API, the metrics and readiness.
 
+use crate::error::Refusal;
 use crate::level::Level;
 use crate::log::ConfState;
+use crate::membership::level;
 use crate::memory_pressure::Pressure;
 use crate::roster::{RosterEntry, Route};
 use crate::types::{ClusterId, Index, MemberId, Term};
@@ -39,7 +41,7 @@ pub struct MemberStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaHealth {
-    /// The member has no application, runs an older version, or has not reported.
+    /// The member has no application, or has not reported.
     Unknown = 0,
     /// The replica has been absent, hung or crashing for too long, so its member should not lead.
     Down = 1,
@@ -206,6 +208,12 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Why no client is served, if the cluster is not formed or its feature level is too low.
+    #[must_use]
+    pub fn unserved(&self) -> Option<Refusal> {
+        if self.formed { level::below_oldest(self.level) } else { Some(Refusal::NotFormed) }
+    }
+
     /// Whether the roster admits this name as a learner that is never promoted.
     #[must_use]
     pub fn is_permanent_learner(&self, name: &str) -> bool {

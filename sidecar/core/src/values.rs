@@ -229,7 +229,7 @@ pub trait ValueStore: Send + Sync + Debug {
 pub struct Values {
     /// The files that the snapshot refers to.
     pub files: ValueFiles,
-    /// Takes all other values from feature level 2 on. Without it they stay in memory.
+    /// Takes all other values. Without it they stay in memory.
     pub store: Option<Arc<dyn ValueStore>>,
 }
 

@@ -37,7 +37,7 @@ pub(super) fn own_pairs(log: &AppLog) -> Vec<(Vec<u8>, Vec<u8>)> {
         FORMAT
     };
     let pairs = [(FORMAT_KEY, format), (TIME_KEY, log.time_millis().to_be_bytes())];
-    let pairs = pairs.into_iter().filter(|_| log.needs_level_two());
+    let pairs = pairs.into_iter().filter(|_| log.is_stamped());
     pairs.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
@@ -47,7 +47,7 @@ pub(super) fn write<W: Write + Seek>(
     after: u64,
     file: &mut Writer<W>,
 ) -> Result<(), WriteError> {
-    if !log.needs_level_two() {
+    if !log.is_stamped() {
         return Ok(());
     }
     let pair = |applied: &Applied| {

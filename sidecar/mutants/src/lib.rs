@@ -112,8 +112,6 @@ mutants! {
     ArchivedDecisionIgnored = "archived-decision-ignored",
     /// a transaction that failed for a lost value is archived without the later entry that decided it
     DecisionArchivedLate = "decision-archived-late",
-    /// values go to files while a rollback to feature level 1 is still possible
-    ValuesStoredBelowLevel = "values-stored-below-level",
     /// a vote is not written down
     VoteNotDurable = "vote-not-durable",
     /// a log that is damaged in its middle is cut there
@@ -333,8 +331,6 @@ mutants! {
     ApplicationLosesArbiter = "application-loses-arbiter",
     /// a snapshot loses the list of arbiters
     ArbitersForgotten = "arbiters-forgotten",
-    /// an arbiter is recorded in the log below feature level 4
-    ArbiterRecordedBelowLevel = "arbiter-recorded-below-level",
     /// a command whose idempotency key is known is accepted again
     KeyRepeatAccepted = "key-repeat-accepted",
     /// a command of a bulk call is accepted out of order

@@ -1,5 +1,6 @@
 //! Which peers a member accepts messages from: decided before raft sees a message.
 
+use outrigger_core::level::Level;
 use outrigger_core::types::{ClusterId, MemberId};
 
 /// The sender and the receiver that a caller names.
@@ -60,6 +61,30 @@ pub fn judge(called: &Called<'_>, claim: &Claim) -> Result<MemberId, Refused> {
         return Err(if called.removal_settled { Refused::Removed } else { Refused::BeingRemoved });
     }
     Ok(claim.from)
+}
+
+/// A peer whose version is too old to share a cluster with this one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{name} runs version {version}, which understands feature level {understood}, and this version needs level {}: stop all members, and \
+     start them with the new version",
+    Level::OLDEST
+)]
+pub struct TooOld {
+    name: String,
+    version: String,
+    understood: Level,
+}
+
+/// Checks the feature level in a peer's handshake. No message may pass in either direction unless this succeeds.
+///
+/// # Errors
+/// [`TooOld`]: the peer would misread the log, so it must neither receive entries nor count toward a quorum.
+pub fn check_level(name: &str, version: &str, understood: Level) -> Result<(), TooOld> {
+    if understood >= Level::OLDEST {
+        return Ok(());
+    }
+    Err(TooOld { name: name.to_owned(), version: version.to_owned(), understood })
 }
 
 #[cfg(test)]

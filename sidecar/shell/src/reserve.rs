@@ -96,7 +96,7 @@ impl Reserve {
         state_bytes: u64,
     ) -> Result<Found, Failure> {
         let least = self.snapshot_bytes(state_bytes);
-        // The state has shrunk, or an earlier release reserved room for the stored values.
+        // The state has shrunk, or the reserve is from a time when the values were in the snapshot.
         if state_bytes > 0 && self.reserved_bytes / 2 > least {
             snapshots.trim_reserve(least + least / 8)?;
             self.reserved_bytes = snapshots.reserved()?;

@@ -50,7 +50,7 @@ impl Garbage {
     }
 }
 
-/// Values that are on the disk twice: in value files, and in a self-contained snapshot that was installed or predates feature level 2.
+/// Values that are on the disk twice: in value files, and in a self-contained snapshot.
 #[derive(Debug, Default)]
 pub struct Copies {
     last_bytes: u64,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use outrigger_core::applier::{Applier, ApplyItem, ApplyKind};
 use outrigger_core::auth::{AuthOp, Credentials, Permission, RolePermission, UserRole};
-use outrigger_core::level::Level;
 use outrigger_core::log::ConfState;
 use outrigger_core::membership::Membership;
 use outrigger_core::mvcc::{Command, Compact, DeleteRange, KeyRange, KeySpace, KvOp, LeaseGrant, Put};
@@ -113,7 +112,6 @@ pub(crate) fn content_seeds() -> Vec<Vec<u8>> {
         framed(chunks.iter().map(|chunk| &chunk[..]))
     };
     let mut summarized = KeySpace::default();
-    summarized.set_level(Level::SECOND);
     for key in 0..4 {
         summarized.apply_command(&Command::new(put(key, 0)));
     }

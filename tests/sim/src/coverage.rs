@@ -101,13 +101,12 @@ pub const BOUNDARIES: [&str; 17] = [
 ];
 
 /// What happens to value files; every set of runs has to have met each.
-pub const VALUES: [&str; 25] = [
+pub const VALUES: [&str; 24] = [
     "value moved",
     "value file deleted",
     "snapshot requested for garbage",
     "snapshot expanded for a transfer",
     "value file met a full disk",
-    "level rose with values in memory",
     "value file revoked",
     "value repaired in the background",
     "value fetched for the applier",
@@ -130,12 +129,8 @@ pub const VALUES: [&str; 25] = [
 ];
 
 /// What happens only while a cluster has two versions; every set of runs has to have met each.
-pub const VERSIONS: [&str; 4] = [
-    "older version put back",
-    "feature level rose",
-    "feature level rose from 3",
-    "older version stopped at a level",
-];
+pub const VERSIONS: [&str; 3] =
+    ["older version put back", "feature level rose", "older version stopped at a level"];
 
 /// What happens only in runs with learners; every set of runs has to have met each.
 pub const LEARNERS: [&str; 4] =

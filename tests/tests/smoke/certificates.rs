@@ -103,6 +103,7 @@ async fn a_member_speaks_under_its_own_name_alone_and_changes_nothing() -> Resul
         from,
         to: zero.member_id,
         name: name.into(),
+        level: zero.level,
         ..v1::Hello::default()
     };
     let exchange = async |hello: v1::Hello, ends: &Ends| -> Result<(), Status> {

@@ -51,7 +51,7 @@ async fn the_current_format_replays() -> Result<()> {
     let mut cluster = prepare(&volumes, 1).await?;
     cluster.extra_flags.push("--found".to_owned());
     start(&mut cluster).await?;
-    cluster.until(0, "feature level 3", |status| status.level >= 3).await?;
+    cluster.serving().await?;
     let (member, mut backups) = (cluster.member(0)?, Backups::of(&cluster, folder.path())?);
     backups.variables.insert("OUTRIGGER_ENCRYPT_TO", KEYS[0].0.to_owned());
     let _archiver = backups.archiver()?;

@@ -4,6 +4,7 @@
 //! record a fixture again to make a test pass.
 
 mod archive;
+mod cold_upgrade;
 mod confirmed;
 mod files;
 mod migrated;
@@ -11,7 +12,6 @@ mod store;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -260,7 +260,6 @@ async fn check_local(release: Release) -> Result<()> {
 /// Checks that old and new data survive a snapshot by the current version and a crash.
 async fn write_and_restart(cluster: &mut Cluster) -> Result<()> {
     let member = cluster.member(0)?;
-    cluster.until(0, "feature level 2", |status| status.level >= 2).await?;
     writes::clear_alarms(member.address).await?;
     writes::round(member, Features::Level2, NEW_ROUND).await?;
     let app = ListApp::connect(member).await?;
@@ -275,7 +274,7 @@ async fn write_and_restart(cluster: &mut Cluster) -> Result<()> {
 }
 
 async fn check_members(cluster: &Cluster, expected: &Contents) -> Result<()> {
-    for member in &cluster.members {
+    for member in cluster.members.iter().filter(|member| member.process.is_some()) {
         read(member).await?.check(expected).with_context(|| member.name.clone())?;
         expected.check_watch(member.address).await.with_context(|| member.name.clone())?;
     }
@@ -289,7 +288,6 @@ async fn read(member: &ClusterMember) -> Result<Contents> {
 async fn prepare(folder: &TempDir, size: u8) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), size).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
-    cluster.extra_flags.push("--raise-level-after=0s".to_owned());
     cluster.extra_environment = users::environment();
     cluster.has_apps = true;
     Ok(cluster)
@@ -316,9 +314,6 @@ fn unpack(release: Release, name: &str) -> Result<(TempDir, Contents)> {
 }
 
 fn unpack_as<T: DeserializeOwned>(release: Release, name: &str) -> Result<(TempDir, T)> {
-    let (fixture, folder) = (release.fixtures().join(name), tempfile::tempdir()?);
-    let archive = fixture.with_extension("tar.gz");
-    let status = Command::new("tar").arg("-xzf").arg(&archive).current_dir(folder.path()).status()?;
-    ensure!(status.success(), "cannot extract {}", archive.display());
-    Ok((folder, serde_yaml::from_str(&fs::read_to_string(fixture.with_extension("yaml"))?)?))
+    let expected = fs::read_to_string(release.fixtures().join(name).with_extension("yaml"))?;
+    Ok((release.extract(name)?, serde_yaml::from_str(&expected)?))
 }

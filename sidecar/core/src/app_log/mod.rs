@@ -55,7 +55,7 @@ pub struct Caller {
     pub call: u64,
 }
 
-/// The time and the random seed of a command, which are the same on every member. Both are 0 below feature level 2.
+/// The time and the random seed of a command, which are the same on every member. Both are 0 in a command that was stored without them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
     /// Milliseconds since the Unix epoch.
@@ -131,7 +131,7 @@ pub struct AppLog {
     time_millis: u64,
     hold: Option<Hold>,
     blocked: Vec<Blocked>,
-    needs_level_two: bool,
+    is_stamped: bool,
     versions: Versions,
     keys: Arc<Keys>,
 }
@@ -166,10 +166,10 @@ impl AppLog {
         self.time_millis
     }
 
-    /// Whether the log has ever had a stamp, a hold or a skipped command, which the formats of feature level 1 cannot store.
+    /// Whether the log has ever had a stamp, a hold or a skipped command. Until then, its time is not stored.
     #[must_use]
-    pub const fn needs_level_two(&self) -> bool {
-        self.needs_level_two
+    pub const fn is_stamped(&self) -> bool {
+        self.is_stamped
     }
 
     /// The idempotency keys.
@@ -181,7 +181,7 @@ impl AppLog {
     /// Replaces the idempotency keys.
     pub fn set_keys(&mut self, keys: Keys) {
         // Every format that has keys also has the time.
-        self.needs_level_two |= !keys.is_empty();
+        self.is_stamped |= !keys.is_empty();
         self.keys = Arc::new(keys);
     }
 
@@ -294,7 +294,7 @@ impl AppLog {
             && applied.stamp.time_millis >= self.time_millis;
         if follows {
             self.time_millis = applied.stamp.time_millis;
-            self.needs_level_two |= applied.stamp != Stamp::default() || applied.skipped;
+            self.is_stamped |= applied.stamp != Stamp::default() || applied.skipped;
             self.last = applied.at;
             self.end_bytes += cost_bytes(&applied.command);
             self.commands.push(Kept { applied, end_bytes: self.end_bytes });
@@ -313,9 +313,9 @@ impl AppLog {
         (self.snapshot, self.saving) = (snapshot.map(Arc::new), saving.map(Arc::new));
     }
 
-    /// Takes the time of the last command from a format of feature level 2.
+    /// Takes the time of the last command from a snapshot or a backup.
     pub(crate) fn restore_time(&mut self, time_millis: u64) {
-        (self.time_millis, self.needs_level_two) = (self.time_millis.max(time_millis), true);
+        (self.time_millis, self.is_stamped) = (self.time_millis.max(time_millis), true);
     }
 
     /// Adds bytes of a snapshot to the state that is saved, or to the one that is being saved; false if there is none.

@@ -100,7 +100,7 @@ impl AppLog {
     /// Holds a command. An earlier hold on the same command is replaced.
     pub(crate) fn begin_hold(&mut self, hold: Hold) -> Result<(), SkipRefusal> {
         self.check_skip(hold.number)?;
-        (self.hold, self.needs_level_two) = (Some(hold), true);
+        (self.hold, self.is_stamped) = (Some(hold), true);
         Ok(())
     }
 

@@ -107,7 +107,7 @@ impl AppLog {
         if self.is_unused() || mutant!(AppVersionStartedTwice) {
             self.versions.push(Step { number: 0, version });
             // The backup format with versions extends the one with stamps.
-            self.needs_level_two |= version > 0;
+            self.is_stamped |= version > 0;
         }
     }
 

@@ -68,7 +68,7 @@ impl AuthRecord {
 }
 
 impl Auth {
-    /// Everything but the tokens. An unused state has no records, so its snapshot and digest are those of earlier releases.
+    /// Everything but the tokens. An unused state has no records, so it adds nothing to a snapshot or a digest.
     pub fn records(&self) -> impl Iterator<Item = AuthRecord> + Send + '_ {
         let state = StoredState { is_enabled: self.is_enabled, revision: self.revision };
         let roles = self.roles().flat_map(|role| {

@@ -81,7 +81,7 @@ impl Auth {
         self.revision
     }
 
-    /// Whether the state is that of a new cluster, which needs no feature level.
+    /// Whether the state is that of a new cluster.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         !self.is_enabled && self.revision == 1 && self.user_count() + self.role_count() == 0

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::admin::{AdminReply, AdminRequest, MemberSelector};
 use crate::error::MembershipRefusal;
+use crate::level::Level;
 use crate::log::ConfState;
 use crate::membership::{Liveness, Membership, level};
 use crate::roster::{RosterEntry, RosterRole, Route};
@@ -196,8 +197,9 @@ fn join(standing: &DecisionFacts<'_>, route: &Route) -> Result<Decision, Members
         return Ok(Decision::Done(joined(membership)));
     }
     membership.check_learner(route)?;
-    if route.level < membership.level {
-        let (name, understood, level) = (route.name.clone(), route.level, membership.level);
+    let level = membership.level.max(Level::OLDEST);
+    if route.level < level {
+        let (name, understood) = (route.name.clone(), route.level);
         return Err(MembershipRefusal::TooOld { name, understood, level });
     }
     for holder in membership.holders(&route.name) {

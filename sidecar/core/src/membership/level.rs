@@ -24,6 +24,11 @@ pub(crate) fn refuses(membership: &Membership, understood: Level, command: &[u8]
     (needed > level).then(|| Refusal::LevelTooLow { needed, level, older: older(membership, needed) })
 }
 
+/// Refuses every client while the cluster's level is one at which this build does not serve.
+pub(crate) fn below_oldest(level: Level) -> Option<Refusal> {
+    (level < Level::OLDEST).then_some(Refusal::BelowOldestLevel { level })
+}
+
 /// The members that do not understand a level, with their versions.
 fn older(membership: &Membership, needed: Level) -> String {
     let older = membership.routes.values().filter(|route| route.level < needed);
@@ -51,16 +56,18 @@ pub(crate) fn next(membership: &Membership, conf_state: &ConfState, liveness: &L
 }
 
 /// The level at which a cluster is formed: the highest one that all founders understand.
+///
+/// A founder's route may still have the level of the version that began the bootstrap, which is no longer admitted.
 pub(crate) fn of_founders(membership: &Membership, conf_state: &ConfState) -> Level {
     let founders = conf_state.voters.iter().filter_map(|id| membership.routes.get(id));
-    founders.map(|route| route.level).min().unwrap_or_default()
+    founders.map(|route| route.level).min().unwrap_or_default().max(Level::OLDEST)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::app_log::{KeyRecords, KeyResult, KeyUse, UsedKey};
-    use crate::auth::{AuthCommand, AuthOp, Principal};
+    use crate::auth::AuthCommand;
     use crate::mvcc::{Amend, AppBatch, AppCommand, Command, DeclareLoss, KvOp, Put, SetAppVersion, SkipApp};
     use crate::roster::Route;
     use crate::types::MemberId;
@@ -77,19 +84,16 @@ mod tests {
     }
 
     #[test]
-    fn a_put_needs_no_more_than_the_first_level() {
+    fn a_put_needs_no_more_than_the_oldest_level() {
         let put = Command::new(KvOp::Put(Put::default()));
-        assert_eq!(put.needs(), Level::ZERO);
-        assert_eq!(refuses(&members(1, &[1, 2]), Level(2), &put.encode_to_bytes()), None);
+        assert_eq!(refuses(&members(4, &[4, 5]), Level(5), &put.encode_to_bytes()), None);
     }
 
     #[test]
-    fn auth_commands_and_principals_wait_for_level_two() {
-        let put = Command::by(KvOp::Put(Put::default()), Some(Principal::user("alice", 1)));
-        for command in [put, Command::new(AuthOp::AddRole("reader".into()).into())] {
-            let refusal = |level| refuses(&members(level, &[2, 1]), Level(2), &command.encode_to_bytes());
-            assert!(matches!(refusal(1), Some(Refusal::LevelTooLow { needed: Level(2), .. })), "{command:?}");
-            assert_eq!(refusal(2), None);
+    fn no_cluster_is_formed_below_the_oldest_level() {
+        let conf_state = ConfState { voters: vec![MemberId(0), MemberId(1)], ..ConfState::default() };
+        for (understood, formed) in [([1, 4], 4), ([5, 4], 4), ([5, 5], 5)] {
+            assert_eq!(of_founders(&members(1, &understood), &conf_state), Level(formed));
         }
     }
 
@@ -116,11 +120,8 @@ mod tests {
             let command = |tag| Command::from_bytes(&only_field(tag)).filter(|command| command.op.is_some());
             (1..1000).filter(|tag| command(*tag).is_some_and(|command| command.needs() == level)).collect()
         };
-        assert_eq!(tags_of(Level::ZERO), [1, 2, 3, 4], "a new command needs level 5");
-        assert_eq!(tags_of(Level::FIRST), [5, 6, 7, 8, 9, 10], "a new command needs level 5");
-        assert_eq!(tags_of(Level::SECOND), [11, 12, 13], "a new command needs level 5");
-        assert_eq!(tags_of(Level::THIRD), [14, 16, 17], "a new command needs level 5");
-        assert_eq!(tags_of(Level::FOURTH), [18, 19], "a new command needs level 5");
+        let released: Vec<u32> = (1..=14).chain(16..=19).collect();
+        assert_eq!(tags_of(Level::FOURTH), released, "a new command needs level 5");
         assert_eq!(known_tags::<AuthCommand>(), Vec::from_iter(1..=11), "a new auth command needs level 5");
         assert_eq!(known_tags::<SkipApp>(), [1, 2, 3, 4], "a new step of a skip needs level 5");
         assert_eq!(known_tags::<DeclareLoss>(), [1, 2, 3, 4], "a new field of a loss needs level 5");

@@ -36,7 +36,7 @@ pub struct Membership {
     pub routes: BTreeMap<MemberId, Route>,
     /// Ids of removed members, which are never accepted again.
     pub tombstones: BTreeSet<MemberId>,
-    /// The members that run as arbiters, from feature level 4 on. Such a member feeds no replica until it has left this set.
+    /// The members that run as arbiters. Such a member feeds no replica until it has left this set.
     pub arbiters: BTreeSet<MemberId>,
     /// The cluster's metadata keys.
     pub metadata: BTreeMap<String, Bytes>,
@@ -194,7 +194,7 @@ impl Membership {
 
     fn raise(&mut self, level: Level) {
         self.level = self.level.max(level);
-        // A snapshot from a level 0 member has lost the levels of all routes. The leader has seen that each supports this one.
+        // A snapshot of level 0 has no levels in its routes. Every member that is admitted from here on supports this one.
         for route in self.routes.values_mut().filter(|route| route.level == Level::ZERO) {
             route.level = level;
         }

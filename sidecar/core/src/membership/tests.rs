@@ -258,14 +258,15 @@ fn a_member_is_removed_by_id_or_name_and_the_unknown_is_not() {
 #[test]
 fn a_joiner_of_an_older_version_is_told_which_level_it_lacks() {
     let mut world = World::new(&ABC, &[], &["a", "b", "c", "d"]);
+    // The oldest level counts even before a leader has raised the cluster to it.
     world.membership.level = Level(2);
     let join = |level| {
         let route = Route { id: id(9), name: "d".into(), level, ..Route::default() };
         world.decide(&AdminRequest::Join { cluster: ClusterId(7), route, abandoned: Vec::new() })
     };
-    let refusal = MembershipRefusal::TooOld { name: "d".into(), understood: Level(1), level: Level(2) };
-    assert_eq!(join(Level(1)), Err(refusal));
-    assert!(matches!(join(Level(2)), Ok(Decision::AddLearner(_))));
+    let refusal = MembershipRefusal::TooOld { name: "d".into(), understood: Level(3), level: Level::OLDEST };
+    assert_eq!(join(Level(3)), Err(refusal));
+    assert!(matches!(join(Level::OLDEST), Ok(Decision::AddLearner(_))));
 }
 
 /// Without the name, all its holders are removed: a removal by id must not take along a healthy voter, or the replacement of a

@@ -43,7 +43,7 @@ pub(super) fn digest(view: &View) -> u64 {
         digest.word(applied.caller.call);
         digest.bytes(&applied.command);
     }
-    if view.app_log.needs_level_two() {
+    if view.app_log.is_stamped() {
         digest.stamps_and_skips(&view.app_log);
     }
     if !view.app_log.versions().is_empty() {

@@ -250,7 +250,6 @@ impl StateMachine for KeySpace {
 
     fn set_level(&mut self, level: Level) {
         self.state.level = level;
-        self.spill.set_level(level);
     }
 
     /// Each lease that has keys gets a revision of its own. What would delete more than `MAX_EXPIRED_KEYS` keys together
@@ -300,11 +299,11 @@ impl StateMachine for KeySpace {
     }
 
     fn restore(chunks: ChunkSource<'_>) -> Result<Self, RestoreError> {
-        Self::restore_with(chunks, Level::FIRST, Values::default())
+        Self::restore_with(chunks, Level::OLDEST, Values::default())
     }
 
     fn restore_with(chunks: ChunkSource<'_>, level: Level, values: Values) -> Result<Self, RestoreError> {
-        let mut spill = Spill::new(values.store, level);
+        let mut spill = Spill::new(values.store);
         let state = snapshot::restore(chunks, &values.files, &mut spill)?;
         // Nothing is left to sweep: a snapshot carries only what can still be read.
         Ok(Self { state: View { level, ..state }, spill, ..Self::default() })

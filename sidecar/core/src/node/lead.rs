@@ -44,12 +44,16 @@ impl Node {
             self.resize_append_windows();
             self.withdraw_if_stuck();
             self.note_caught_up();
+            if !self.is_change_pending() {
+                self.raise_to_oldest_level();
+            }
             self.hand_over_if_due();
             self.reconcile();
         } else {
             self.elections.forget_offers();
             self.report();
         }
+        self.take_over_to_raise_level();
         self.announce();
     }
 
@@ -97,6 +101,7 @@ impl Node {
             self.peers.lead();
             self.announcer = Announcer::default();
             self.resize_append_windows();
+            self.raise_to_oldest_level();
             // The unapplied tail of the log may have a change; raft-rs assumes the same.
             self.members.change_proposed(Index(self.raw.raft.raft_log.last_index()));
         }
@@ -172,17 +177,12 @@ impl Node {
         let known = self.members.membership().routes.get(&own.id);
         let is_known = known.is_none_or(|known| known == own || known.address_version > own.address_version);
         let election_ticks = u64::from(self.config.election_ticks);
-        // A snapshot from a level 0 member drops the levels of all routes, so the leader may know less than this member.
-        let is_announced = is_known && !self.is_level_zero();
-        if is_announced || !self.peers.announcement_due(self.elections.now(), election_ticks) {
+        if is_known || !self.peers.announcement_due(self.elections.now(), election_ticks) {
             return;
         }
         let route = RouteWire::from(own);
         match self.leader() {
-            Some(leader) if leader == own.id => {
-                self.propose_announce(route);
-                self.announce_rollbacks();
-            }
+            Some(leader) if leader == own.id => self.propose_announce(route),
             Some(leader) => self.send(leader, PeerOp::Announce(route)),
             None => {}
         }

@@ -82,6 +82,8 @@ pub struct Node {
     lease_calls: LeaseCalls,
     lessor: Lessor,
     admin: Admin,
+    /// How long this member has followed a leader that does not raise the cluster to the oldest feature level.
+    ticks_below_oldest_level: u32,
     out: Effects,
 }
 
@@ -119,6 +121,7 @@ impl Node {
             replica: ReplicaReport::default(),
             lessor: Lessor::default(),
             admin: Admin::new(config.nonce),
+            ticks_below_oldest_level: 0,
             config,
             out: Effects::default(),
         };
@@ -270,7 +273,6 @@ impl Node {
 
     fn handshake(&mut self, route: Route, boot: Boot) {
         if route.id != self.config.own.id {
-            self.peers.note_release(route.id, boot);
             self.meet(route.id, boot);
         }
         self.route_found(route);
@@ -371,7 +373,7 @@ impl Node {
         } else if !self.members.membership().formed && !mutant!(ServedBeforeFormed) {
             Some(Refusal::NotFormed)
         } else {
-            None
+            level::below_oldest(self.members.membership().level)
         }
     }
 

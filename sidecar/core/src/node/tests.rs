@@ -193,7 +193,7 @@ fn config(own: Route, boot: u64) -> NodeConfig {
         cluster: CLUSTER,
         nonce: (own.id.0 << 20) + boot,
         boot,
-        understands: own.level.max(Level::FIRST),
+        understands: own.level,
         own,
         election_ticks: 10,
         max_pending: 100,
@@ -252,19 +252,13 @@ impl Member {
 impl Cluster {
     /// Members 1, 2, … with these names; the first one is the founder, and no other member has joined.
     fn new(names: &[&str]) -> Self {
-        Self::new_at(Level::FIRST, names)
-    }
-
-    fn new_at(level: Level, names: &[&str]) -> Self {
         let mut this =
             Self { members: BTreeMap::new(), cut: BTreeSet::new(), wires: VecDeque::new(), sequence: 0 };
         for (at, name) in names.iter().enumerate() {
-            let own = Route { level, ..route(at as u64 + 1, name) };
+            let own = route(at as u64 + 1, name);
             let mut disk = Disk::default();
             if at == 0 {
-                let mut header = founding_header(CLUSTER, &own, &voters(names), &BTreeMap::new());
-                header.membership =
-                    Membership { level, ..Membership::decode(&header.membership).unwrap() }.encode();
+                let header = founding_header(CLUSTER, &own, &voters(names), &BTreeMap::new());
                 let mark = SnapshotMark { kind: SnapshotKind::Taken, index: header.index, term: header.term };
                 disk.mark = Some(mark);
                 disk.hard_state = HardState { term: Term(1), vote: MemberId(0), commit: Index(1) };
@@ -277,18 +271,22 @@ impl Cluster {
 
     /// A formed cluster in which all members vote.
     fn formed(names: &[&str]) -> Self {
-        Self::formed_at(Level::FIRST, names)
+        let mut this = Self::bootstrapped(names);
+        assert_eq!(this.admin(1, AdminRequest::Form { cluster: CLUSTER }), Ok(AdminReply::Done));
+        this.until("formed everywhere", |c| c.members.values().all(|m| m.node.status().formed));
+        this
     }
 
-    fn formed_at(level: Level, names: &[&str]) -> Self {
-        let mut this = Self::new_at(level, names);
+    /// A cluster in which all members vote, and which is ready to be formed.
+    fn bootstrapped(names: &[&str]) -> Self {
+        let mut this = Self::new(names);
         this.until("a leads", |c| c.leader() == Some(MemberId(1)));
         for (at, name) in names.iter().enumerate().skip(1) {
             let reply = this.admin(
                 1,
                 AdminRequest::Join {
                     cluster: CLUSTER,
-                    route: Route { level, ..route(at as u64 + 1, name) },
+                    route: route(at as u64 + 1, name),
                     abandoned: Vec::new(),
                 },
             );
@@ -300,8 +298,6 @@ impl Cluster {
             status.conf_state.voters.len() == count && !status.conf_state.is_joint()
         });
         this.until("settled", |c| c.members[&MemberId(1)].node.is_settled());
-        assert_eq!(this.admin(1, AdminRequest::Form { cluster: CLUSTER }), Ok(AdminReply::Done));
-        this.until("formed everywhere", |c| c.members.values().all(|m| m.node.status().formed));
         this
     }
 

@@ -7,7 +7,6 @@ mod model;
 use bytes::Bytes;
 
 use super::*;
-use crate::level::Level;
 use crate::mvcc::{Command, Compact, DeleteRange, KeySpace, KvOp, Put, Txn, TxnOp, TxnOperation};
 use crate::state_machine::StateMachine;
 
@@ -73,7 +72,6 @@ impl World {
     }
 
     fn auto_compact(&mut self, revision: i64) {
-        self.store.set_level(Level::SECOND);
         let command = self.store.view().auto_compaction(revision, crate::mvcc::MAX_SUMMARY_BYTES);
         self.apply(command.op.unwrap());
     }

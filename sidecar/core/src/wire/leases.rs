@@ -57,12 +57,12 @@ pub(crate) struct LeaseRequestsWire {
     pub(crate) batch: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) requests: Vec<LeaseRequestWire>,
-    /// Whether the follower sends [`QueuedKeepalivesWire`], and reads [`LifetimeWire::is_expiring`].
+    /// Always true. Without it, a leader of 0.4.0 stops all countdowns while the batch waits.
     #[prost(bool, tag = "3")]
     pub(crate) reports_queue: bool,
 }
 
-/// The leases whose keepalives are queued at a follower, behind its batch. It has no response, and releases up to 0.2.0 drop it.
+/// The leases whose keepalives are queued at a follower, behind its batch. It has no response.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct QueuedKeepalivesWire {
     #[prost(sfixed64, repeated, tag = "1")]

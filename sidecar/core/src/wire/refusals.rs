@@ -22,10 +22,10 @@ pub(crate) fn refusal_to_wire(refusal: &Refusal) -> RefusalWire {
         }
         Refusal::Timeout => plain(5),
         Refusal::OutcomeUnknown => plain(6),
-        Refusal::NotFormed => plain(7),
+        // Only a member's own clients are refused for these, so the difference never travels.
+        Refusal::NotFormed | Refusal::BelowOldestLevel { .. } => plain(7),
         Refusal::Stopped => plain(8),
         Refusal::NoSpace => plain(9),
-        // Older releases ignore the number, and report a lack of space.
         Refusal::NoMemory(member) => full(9, &[member.0], ""),
         Refusal::LevelTooLow { needed, level, older } => {
             full(10, &[u64::from(needed.0), u64::from(level.0)], older)
@@ -133,7 +133,7 @@ mod tests {
             Refusal::NotFormed,
             Refusal::Stopped,
             Refusal::NoSpace,
-            Refusal::LevelTooLow { needed: Level(3), level: Level(2), older: "a (0.1.0)".into() },
+            Refusal::LevelTooLow { needed: Level(3), level: Level(2), older: "a (0.4.0)".into() },
         ];
         let mut codes = std::collections::BTreeSet::new();
         for refusal in membership.into_iter().map(Refusal::from).chain(plain) {

@@ -37,7 +37,7 @@ fn stamps_and_skips_are_restored_without_the_skipped_bytes() {
     for file in [with_checksum(&pages_of(&commands())), saved(&fixture)] {
         let log = restored(&file).unwrap();
         assert_eq!(log.after(0).cloned().collect::<Vec<_>>(), expected);
-        assert_eq!((log.time_millis(), log.needs_level_two()), (2_000, true));
+        assert_eq!((log.time_millis(), log.is_stamped()), (2_000, true));
     }
 }
 
@@ -50,7 +50,7 @@ fn the_time_is_restored_when_all_commands_are_in_the_saved_state() {
 fn a_log_of_level_one_is_written_in_the_first_format() {
     let pages = pages();
     assert!(!pages.windows(6).any(|word| word == b"format" || word == b"stamps"));
-    assert!(!restored(&with_checksum(&pages)).unwrap().needs_level_two());
+    assert!(!restored(&with_checksum(&pages)).unwrap().is_stamped());
 }
 
 #[test]

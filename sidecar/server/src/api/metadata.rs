@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use outrigger_core::admin::AdminRequest;
-use outrigger_core::error::{MembershipRefusal, Refusal};
-use outrigger_core::level::Level;
+use outrigger_core::error::Refusal;
 use outrigger_proto::ancestry;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -32,20 +31,9 @@ pub(crate) fn keys(node: &NodeHandle) -> Vec<String> {
     node.status().metadata.keys().filter(|key| *key != ancestry::METADATA_KEY).cloned().collect()
 }
 
-/// Sets a key that has passed [`check`], or deletes one. Below feature level 4 the ancestry counts toward the limits,
-/// and is deleted if it takes space that the limits promise to users.
+/// Sets a key that has passed [`check`], or deletes one.
 pub(crate) async fn set(node: &NodeHandle, key: &str, value: Option<Bytes>) -> Result<(), Refusal> {
-    let set = |key: &str, value| node.admin(AdminRequest::SetMetadata { key: key.to_owned(), value });
-    let result = set(key, value.clone()).await;
-    let is_full = matches!(result, Err(Refusal::Membership(MembershipRefusal::InvalidMetadata { .. })))
-        && value.is_some()
-        && !key.is_empty()
-        && node.status().level < Level::FOURTH;
-    if is_full && node.status().metadata.contains_key(ancestry::METADATA_KEY) {
-        set(ancestry::METADATA_KEY, None).await?;
-        return set(key, value).await.map(drop);
-    }
-    result.map(drop)
+    node.admin(AdminRequest::SetMetadata { key: key.to_owned(), value }).await.map(drop)
 }
 
 /// What the audit log says about a change.

@@ -18,7 +18,7 @@ pub(crate) fn reason(refusal: &Refusal) -> &'static str {
         Refusal::OutcomeUnknown => "outcome_unknown",
         Refusal::NotFormed => "not_formed",
         Refusal::Stopped => "stopped",
-        Refusal::LevelTooLow { .. } => "level_too_low",
+        Refusal::LevelTooLow { .. } | Refusal::BelowOldestLevel { .. } => "level_too_low",
         Refusal::Membership(_) => "membership",
     }
 }
@@ -32,6 +32,7 @@ pub(crate) fn admin_code(refusal: &Refusal) -> Code {
         | Refusal::Timeout
         | Refusal::OutcomeUnknown
         | Refusal::NotFormed
+        | Refusal::BelowOldestLevel { .. }
         | Refusal::Stopped => Code::Unavailable,
         Refusal::TooManyRequests | Refusal::NoSpace | Refusal::NoMemory(_) => Code::ResourceExhausted,
         Refusal::TooLarge { .. } => Code::InvalidArgument,
@@ -107,6 +108,7 @@ pub(crate) fn http_code(refusal: &Refusal) -> StatusCode {
         | Refusal::LeaderChanged
         | Refusal::OutcomeUnknown
         | Refusal::NotFormed
+        | Refusal::BelowOldestLevel { .. }
         | Refusal::Stopped => StatusCode::SERVICE_UNAVAILABLE,
         Refusal::Timeout => StatusCode::GATEWAY_TIMEOUT,
         Refusal::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,

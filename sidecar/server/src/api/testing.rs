@@ -77,7 +77,7 @@ pub fn leader_status() -> NodeStatus {
             address_version: 1,
             version: "0.1.0".into(),
             client_url: String::new(),
-            level: Level::FIRST,
+            level: Level::OLDEST,
         },
         voter: true,
         learner: false,

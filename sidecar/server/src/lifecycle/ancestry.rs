@@ -28,7 +28,7 @@ pub(super) fn of_file(
     let mut from = vec![parent];
     if let Some(Ok(earlier)) = state.metadata.get(METADATA_KEY).map(|json| serde_json::from_slice(json)) {
         let Ancestry { cluster, from: before, .. } = earlier;
-        // If an older release restored the parent, the key describes a more distant ancestor.
+        // If the parent was restored without recording its ancestry, the key describes a more distant ancestor.
         from.push(cluster);
         from.extend(before);
         from.dedup();

@@ -162,7 +162,6 @@ impl Lifecycle {
             own: own.clone(),
             segment_size_bytes: self.config.wal_segment_bytes,
             quota_bytes: self.config.quota_bytes,
-            memory_limit_bytes: self.config.memory.limit_bytes,
             value_options: self.value_options(),
             retired: self.config.retirement.retired.clone(),
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_core::error::Fatal;
+use outrigger_core::error::{Fatal, Refusal};
 use outrigger_core::event::Event;
 use outrigger_core::log::Seed;
 use outrigger_core::node::{Node, NodeConfig};
@@ -439,7 +439,9 @@ fn ended(exit: Result<Exit, tokio::task::JoinError>) -> End {
 
 /// What the member waits for, as a text for people; empty if for nothing.
 fn waits_for(status: &NodeStatus) -> String {
-    if status.formed && status.leader.is_some() {
+    if let Some(refusal @ Refusal::BelowOldestLevel { .. }) = status.unserved() {
+        refusal.to_string()
+    } else if status.formed && status.leader.is_some() {
         String::new()
     } else if status.leader.is_none() {
         "waiting for a leader".to_string()

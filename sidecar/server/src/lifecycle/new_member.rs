@@ -10,7 +10,6 @@ use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::ClusterId;
 use outrigger_proto::ancestry::Ancestry;
 use outrigger_proto::v1::Migration;
-use outrigger_settings::memory::KEY_MEMORY_BYTES;
 use outrigger_shell::founding::{self, Failure, Founding, FoundingRefusal, Ground};
 use outrigger_shell::restored_values::RestoredValues;
 use outrigger_storage::fs::FileSystem;
@@ -18,13 +17,9 @@ use outrigger_storage::identity::{DataDir, Sha256};
 use outrigger_storage::snapshot_store::ValueOptions;
 
 use super::{LifecycleError, ancestry};
-use crate::etcd_file::{self, Exclusions, FileError, Found, Verified};
+use crate::etcd_file::{self, Exclusions, FileError, Verified};
 use crate::handle::lifecycle_commands::{Beginning, LifecycleRefusal};
-use crate::memory::{MIN_LIMIT_BYTES, needed_for_keyspace};
 use crate::runtime::disk::SharedDir;
-
-/// The largest keyspace that a member without a memory limit restores into memory.
-const UNLIMITED_RESTORE_BYTES: u64 = 64 << 20;
 
 /// The initial state of a new cluster.
 #[derive(Debug)]
@@ -54,7 +49,6 @@ pub(super) struct NewMember {
     pub(super) own: Route,
     pub(super) segment_size_bytes: u64,
     pub(super) quota_bytes: u64,
-    pub(super) memory_limit_bytes: Option<u64>,
     pub(super) value_options: ValueOptions,
     pub(super) retired: Vec<ClusterId>,
 }
@@ -62,14 +56,10 @@ pub(super) struct NewMember {
 #[derive(Debug, Default)]
 struct InitialState {
     state: SavedState,
-    /// The files with its values, unless they are in memory.
+    /// The files with its values; `None` for an empty cluster.
     values: Option<Arc<RestoredValues>>,
     excluded_keys: Option<u64>,
     origin: Ancestry,
-}
-
-const fn memory_bytes(found: &Found) -> u64 {
-    found.keyspace_bytes + KEY_MEMORY_BYTES * found.keys as u64
 }
 
 impl NewMember {
@@ -158,12 +148,10 @@ impl NewMember {
         migration: Migration,
         sha256: Sha256,
     ) -> Result<InitialState, FileError> {
-        let mut bytes = memory_bytes(&file.found);
         if migration.keep_revisions {
             file.keep_revisions()?;
-            bytes = file.needs().map(|needs| needs.keyspace_bytes + KEY_MEMORY_BYTES * needs.versions)?;
         }
-        let mut initial = self.load(cluster, &file, bytes, Some(sha256))?;
+        let mut initial = self.load(cluster, &file, Some(sha256))?;
         ancestry::record_migration(&mut initial.state, cluster, migration, file.found.revision);
         Ok(initial)
     }
@@ -181,41 +169,23 @@ impl NewMember {
         if let Some(excluded_keys) = excluded_keys {
             tracing::info!(excluded_keys, "keys were excluded from the restore");
         }
-        Ok(InitialState { excluded_keys, ..self.load(cluster, &file, memory_bytes(&file.found), None)? })
+        Ok(InitialState { excluded_keys, ..self.load(cluster, &file, None)? })
     }
 
-    /// `bytes` is the keyspace's memory with all values in it. `sha256` is the file's, if it is known.
+    /// `sha256` is the file's, if it is known.
     fn load(
         &self,
         cluster: ClusterId,
         file: &Verified<'_>,
-        bytes: u64,
         sha256: Option<Sha256>,
     ) -> Result<InitialState, FileError> {
         let (dir, path) = (self.dir().path().to_owned(), file.path());
-        let values = if self.fits_in_memory(&file.found, bytes) {
-            None
-        } else {
-            let created = RestoredValues::create(self.ground(cluster, &dir), self.value_options);
-            Some(Arc::new(created.map_err(|source| FileError::Io { path: dir, source })?))
-        };
-        let state = file.load(values.clone().map(|values| values as _))?;
+        let values = RestoredValues::create(self.ground(cluster, &dir), self.value_options);
+        let values = Arc::new(values.map_err(|source| FileError::Io { path: dir, source })?);
+        let state = file.load(Some(Arc::clone(&values) as _))?;
         etcd_file::tell_of(&file.found, &state, &path.display().to_string());
-        if state.view.stored_bytes() > 0 {
-            tracing::info!("the values are restored to disk, so the cluster starts at feature level 2");
-        }
         let origin = ancestry::of_file(path, sha256, &file.found, &state)?;
-        Ok(InitialState { state, values, excluded_keys: None, origin })
-    }
-
-    /// Whether the cluster can start at feature level 1, which older versions can join, but which keeps all values in memory.
-    fn fits_in_memory(&self, found: &Found, bytes: u64) -> bool {
-        match self.memory_limit_bytes {
-            Some(limit) => {
-                needed_for_keyspace(bytes + found.app_state_bytes.unwrap_or(0)) <= limit.max(MIN_LIMIT_BYTES)
-            }
-            None => bytes <= UNLIMITED_RESTORE_BYTES,
-        }
+        Ok(InitialState { state, values: Some(values), excluded_keys: None, origin })
     }
 
     fn ground<'a>(&'a self, cluster: ClusterId, dir: &'a Path) -> Ground<'a> {
@@ -267,7 +237,6 @@ mod tests {
                 own: Route { id: member, name: "a".to_owned(), ..Route::default() },
                 segment_size_bytes: 1 << 20,
                 quota_bytes: 1 << 20,
-                memory_limit_bytes: None,
                 value_options: ValueOptions::default(),
                 retired: Vec::new(),
             };

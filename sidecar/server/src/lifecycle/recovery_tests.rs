@@ -77,7 +77,7 @@ fn a_stopped_member_with_a_damaged_value_is_reported_as_damaged() {
     let store = SnapshotStore::new(Arc::clone(fs), path, CLUSTER).with_values(ValueOptions::default());
     let values = store.values_of(&store.open(id_of(&header)).unwrap()).unwrap();
     let mut chunks = KeySpace::snapshot_chunks(&state.view).map(Ok);
-    let mut space = KeySpace::restore_with(&mut chunks, Level::SECOND, values).unwrap();
+    let mut space = KeySpace::restore_with(&mut chunks, Level::OLDEST, values).unwrap();
     let put = Put { key: "k".into(), value: vec![7; 1000].into(), ..Put::default() };
     space.apply_command(&Command::new(KvOp::Put(put))).result.unwrap();
     Snapshots::new(store).write_view(&header, &space.view(), |_| Ok(())).unwrap();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use outrigger_core::mvcc::{Content, Version, View};
 use outrigger_core::roster::{RosterEntry, Route};
-use outrigger_core::snapshot::{SavedState, founding_header};
+use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_shell::founding::Founding;
 use outrigger_shell::offline;
@@ -19,12 +19,10 @@ use outrigger_storage::testing::{SimFs, ValueCall};
 use super::LifecycleError;
 use super::new_member::{NewMember, Source};
 use crate::etcd_file::{self, Origin};
-use crate::memory::MIN_LIMIT_BYTES;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const MEMBER: MemberId = MemberId(5);
 const SEGMENT_BYTES: u64 = 1 << 20;
-/// Together more than the smallest memory limit holds.
 const KEYS: u8 = 50;
 const VALUE_BYTES: usize = 100_000;
 
@@ -41,12 +39,7 @@ fn backup(path: &Path) -> View {
     state.view
 }
 
-async fn restore(
-    fs: Arc<dyn FileSystem>,
-    dir: &Path,
-    file: &Path,
-    limit: Option<u64>,
-) -> Result<(), LifecycleError> {
+async fn restore(fs: Arc<dyn FileSystem>, dir: &Path, file: &Path) -> Result<(), LifecycleError> {
     let new = NewMember {
         retired: Vec::new(),
         fs: Arc::clone(&fs),
@@ -54,7 +47,6 @@ async fn restore(
         own: own(),
         segment_size_bytes: SEGMENT_BYTES,
         quota_bytes: 16 << 20,
-        memory_limit_bytes: limit,
         value_options: ValueOptions { file_bytes: SEGMENT_BYTES, ..ValueOptions::default() },
     };
     let founding = Founding {
@@ -71,31 +63,23 @@ fn own() -> Route {
     Route { id: MEMBER, name: "a".to_owned(), ..Route::default() }
 }
 
-/// Checks the restored keys, and returns how many values are stored and whether the cluster is at level 1.
-fn restored(fs: Arc<dyn FileSystem>, dir: &Path, saved: &View) -> (usize, bool) {
+/// Checks the restored keys, and returns how many values are stored.
+fn restored(fs: Arc<dyn FileSystem>, dir: &Path, saved: &View) -> usize {
     let options = WalOptions { segment_size_bytes: SEGMENT_BYTES, ..WalOptions::new(CLUSTER, MEMBER) };
     let state = offline::last_state(fs, dir, options).unwrap().whole().unwrap();
     let view = state.view();
     assert!(view.versions().eq(saved.versions()));
-    let first_level =
-        founding_header(CLUSTER, &own(), &[RosterEntry::voter("a")], &state.header().metadata());
-    (view.stored_values().count(), state.header().membership == first_level.membership)
+    view.stored_values().count()
 }
 
 #[tokio::test]
-async fn only_a_backup_that_does_not_fit_in_memory_starts_at_level_two() {
+async fn a_restore_puts_the_values_into_files() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
     let saved = backup(&file);
-    for (limit, fits) in [(None, true), (Some(256 << 20), true), (Some(MIN_LIMIT_BYTES), false)] {
-        let dir = folder.path().join(limit.unwrap_or(0).to_string());
-        restore(RealFs::shared(), &dir, &file, limit).await.unwrap();
-        assert_eq!(
-            restored(RealFs::shared(), &dir, &saved),
-            (if fits { 0 } else { KEYS.into() }, fits),
-            "{limit:?}"
-        );
-    }
+    let dir = folder.path().join("data");
+    restore(RealFs::shared(), &dir, &file).await.unwrap();
+    assert_eq!(restored(RealFs::shared(), &dir, &saved), usize::from(KEYS));
 }
 
 #[tokio::test]
@@ -104,11 +88,11 @@ async fn an_interrupted_restore_leaves_no_values_behind_and_can_be_repeated() {
     let (file, dir) = (folder.path().join("backup"), folder.path().join("data"));
     let (saved, fs) = (backup(&file), SimFs::default());
     fs.with_faults(|faults| faults.failing_value_call = Some(ValueCall::Sync));
-    restore(fs.shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap_err();
+    restore(fs.shared(), &dir, &file).await.unwrap_err();
     assert!(fs.files(&snapshot_dir(&dir)).len() > 1);
 
     assert_eq!(DataDir::open(fs.shared(), &dir, MEMBER).unwrap().identity().cluster, None);
     assert!(!fs.exists(&snapshot_dir(&dir)).unwrap());
-    restore(fs.shared(), &dir, &file, Some(MIN_LIMIT_BYTES)).await.unwrap();
-    assert_eq!(restored(fs.shared(), &dir, &saved), (KEYS.into(), false));
+    restore(fs.shared(), &dir, &file).await.unwrap();
+    assert_eq!(restored(fs.shared(), &dir, &saved), usize::from(KEYS));
 }

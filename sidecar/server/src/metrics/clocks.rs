@@ -22,7 +22,7 @@ fn millis(duration: Duration) -> u64 {
 pub(super) struct Clocks(Mutex<BTreeMap<MemberId, (u64, Instant)>>);
 
 impl Clocks {
-    /// Older versions report 0, which is ignored.
+    /// A time of 0 is ignored.
     pub(super) fn reported(&self, peer: MemberId, time_millis: u64) {
         if time_millis > 0 {
             self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, (time_millis, Instant::now()));

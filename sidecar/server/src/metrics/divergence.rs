@@ -100,7 +100,7 @@ impl DivergenceMonitor {
 
     /// Like [`Self::check_save`], after the results up to command `number` have been compared.
     ///
-    /// The wait is short: peers that are slow, down or of an older version must not keep the log from being trimmed.
+    /// The wait is short: peers that are slow or down must not keep the log from being trimmed.
     ///
     /// # Errors
     /// The reason, if the replica disagrees with a majority.

@@ -12,7 +12,7 @@ pub const SMALL_COMMAND_BYTES: usize = 4 << 10;
 /// A member admits one of them in this time.
 pub const SMALL_COMMAND_INTERVAL: Duration = Duration::from_secs(5);
 
-/// One member's use of the reserve, which needs feature level 2.
+/// One member's use of the reserve.
 #[derive(Debug, Default)]
 pub struct ReserveGate {
     /// When the next small command may pass.

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use outrigger_core::level::Level;
 use outrigger_core::status::{NodeStatus, ReplicaHealth, ReplicaReport, Role};
 use outrigger_core::types::Term;
 use outrigger_mutants::mutant;
@@ -12,9 +11,6 @@ use outrigger_mutants::mutant;
 /// What a rise waits for. Of several, the first in this order is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Blocker {
-    /// The feature level does not allow the log entry of a rise yet.
-    #[error("the cluster is below feature level 3: upgrade every sidecar, and wait for the level to rise")]
-    Level,
     /// The member's replica supports at most this version.
     #[error("the replica of {0} supports only versions up to {1}: update it")]
     Older(String, u32),
@@ -74,9 +70,6 @@ fn replicas(status: &NodeStatus) -> impl Iterator<Item = (&String, ReplicaReport
 /// # Errors
 /// The [`Blocker`].
 pub fn check(status: &NodeStatus, version: u32, force: bool) -> Result<(), Blocker> {
-    if status.level < Level::THIRD {
-        return Err(Blocker::Level);
-    }
     if replicas(status).all(|(_, replica)| replica.version.is_none()) {
         return Err(Blocker::NoReplica);
     }

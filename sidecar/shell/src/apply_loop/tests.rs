@@ -14,9 +14,7 @@ use outrigger_core::types::{BatchNumber, ClusterId, Index, MemberId, ProposalId,
 use outrigger_core::values::{NoCopy, ValueId};
 use outrigger_core::watch::Changes;
 use outrigger_storage::fs::RealFs;
-use outrigger_storage::snapshot_store::{
-    NotFetched, Peers, SnapshotStore, StoreError, ValueOptions, snapshot_dir,
-};
+use outrigger_storage::snapshot_store::{Peers, SnapshotStore, StoreError, ValueOptions, snapshot_dir};
 use outrigger_storage::{Opened, Wal, WalOptions};
 use tempfile::TempDir;
 
@@ -120,8 +118,8 @@ impl Member for Receiver {
 struct NoCopies;
 
 impl Peers for NoCopies {
-    fn fetch(&self, _: &ValueId, _: &StoreError) -> Result<Bytes, NotFetched> {
-        Err(NotFetched::NoCopy(NoCopy::NotNow))
+    fn fetch(&self, _: &ValueId, _: &StoreError) -> Result<Bytes, NoCopy> {
+        Err(NoCopy::NotNow)
     }
 
     fn has_copy(&self, _: MemberId, _: &ValueId) -> Option<bool> {

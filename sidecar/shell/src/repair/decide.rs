@@ -38,7 +38,7 @@ pub(super) fn decide(
 ) -> Decision {
     let has = |wanted| others.contains(&wanted) || Witness::Waits(own) == wanted;
     let is_silent = has(Witness::Silent) && !mutant!(SilentMemberHolds);
-    // A member of 0.2.0 takes a confirmed hold for an entry that may have been applied.
+    // A confirmed hold may be for an entry that has been applied.
     let may_be_applied = is_silent
         || has(Witness::Removed)
         || has(Witness::Waits(Standing::Replaying))

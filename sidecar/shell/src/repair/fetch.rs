@@ -8,7 +8,7 @@ use outrigger_core::mvcc::View;
 use outrigger_core::types::{Index, MemberId};
 use outrigger_core::values::{NoCopy, ValueId};
 use outrigger_mutants::mutant;
-use outrigger_storage::snapshot_store::{NotFetched, Peers, StoreError};
+use outrigger_storage::snapshot_store::{Peers, StoreError};
 
 use super::board::{Board, Waiting};
 
@@ -47,8 +47,6 @@ pub enum Reply {
     Responded(Response),
     /// It is unreachable.
     Silent,
-    /// Its version serves no repairs.
-    Unsupported,
 }
 
 /// The other members, as the threads that read values reach them. All methods may block.
@@ -66,7 +64,7 @@ pub trait Network: Send + Sync + Debug {
     fn pause(&self) -> bool;
 
     /// Logs the outcome of a fetch.
-    fn report(&self, _id: &ValueId, _cause: &dyn std::fmt::Display, _outcome: Result<(), NotFetched>) {}
+    fn report(&self, _id: &ValueId, _cause: &dyn std::fmt::Display, _outcome: Result<(), NoCopy>) {}
 }
 
 /// The replies of one round of requests.
@@ -97,7 +95,7 @@ impl Poll {
     pub(super) fn responses(&self) -> impl Iterator<Item = (MemberId, &Response)> {
         self.0.iter().filter_map(|(peer, reply)| match reply {
             Reply::Responded(response) => Some((*peer, response)),
-            Reply::Silent | Reply::Unsupported => None,
+            Reply::Silent => None,
         })
     }
 
@@ -110,20 +108,18 @@ impl Poll {
     }
 
     /// The value. It is [`NoCopy::Lost`] only if every member has said that its copy is damaged.
-    pub(super) fn value(&self) -> Result<Bytes, NotFetched> {
+    pub(super) fn value(&self) -> Result<Bytes, NoCopy> {
         let says = |reason| self.responses().any(|(_, response)| response.copy == Err(reason));
         let copies = self.responses().filter_map(|(_, it)| Some((it.revision, it.copy.as_ref().ok()?)));
         // A copy from an unapplied entry is the last resort, because its revision is not verified.
         if let Some((_, bytes)) = copies.max_by_key(|(revision, _)| *revision) {
             Ok(bytes.clone())
         } else if says(NoCopy::NotNow) || !(self.silent().is_empty() || mutant!(SilentMemberLacksValue)) {
-            Err(NotFetched::NoCopy(NoCopy::NotNow))
+            Err(NoCopy::NotNow)
         } else if says(NoCopy::Compacted) {
-            Err(NotFetched::NoCopy(NoCopy::Compacted))
-        } else if self.0.values().any(|reply| *reply == Reply::Unsupported) {
-            Err(NotFetched::Unsupported)
+            Err(NoCopy::Compacted)
         } else {
-            Err(NotFetched::NoCopy(NoCopy::Lost))
+            Err(NoCopy::Lost)
         }
     }
 }
@@ -133,7 +129,7 @@ impl Poll {
 pub struct Fetcher<N>(pub N);
 
 impl<N: Network> Fetcher<N> {
-    fn attempt(&self, id: &ValueId) -> Result<Bytes, NotFetched> {
+    fn attempt(&self, id: &ValueId) -> Result<Bytes, NoCopy> {
         let view = self.0.view();
         // A snapshot transfer reads the old place of a value that this member may have moved since.
         let own = match view.as_ref().map_or(Err(NoCopy::NotNow), |view| view.copy_of(id)) {
@@ -141,13 +137,12 @@ impl<N: Network> Fetcher<N> {
             Err(own) => own,
         };
         if view.is_some_and(|view| view.is_lost(id)) {
-            return Err(NotFetched::NoCopy(NoCopy::Lost));
+            return Err(NoCopy::Lost);
         }
         Poll::of(&self.0, Some(id)).value().map_err(|theirs| match (own, theirs) {
-            (NoCopy::Compacted, _) | (_, NotFetched::NoCopy(NoCopy::Lost)) => NotFetched::NoCopy(own),
-            (_, NotFetched::Unsupported) => theirs,
+            (NoCopy::Compacted, _) | (_, NoCopy::Lost) => own,
             // If they have compacted it, this member is behind.
-            (_, NotFetched::NoCopy(_)) => NotFetched::NoCopy(NoCopy::NotNow),
+            (_, NoCopy::NotNow | NoCopy::Compacted) => NoCopy::NotNow,
         })
     }
 }
@@ -160,11 +155,11 @@ impl<N: Network> Peers for Fetcher<N> {
         (copy != Err(NoCopy::NotNow) || revision < id.revision).then_some(copy.is_ok())
     }
 
-    fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NotFetched> {
+    fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NoCopy> {
         let mut fetched = self.attempt(id);
         // On a hung disk every read gets here, and waiting would hold up the requests that need no disk.
         let mut retries = if cause.is_timeout() { 0 } else { RETRIES };
-        while fetched == Err(NotFetched::NoCopy(NoCopy::NotNow)) && retries > 0 && self.0.pause() {
+        while fetched == Err(NoCopy::NotNow) && retries > 0 && self.0.pause() {
             (fetched, retries) = (self.attempt(id), retries - 1);
         }
         let source = std::error::Error::source(cause).map(|source| format!(": {source}")).unwrap_or_default();

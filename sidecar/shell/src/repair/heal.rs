@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{DeclareLoss, KeyVersion, StoredValue, View};
 use outrigger_core::values::{NoCopy, ValueId};
 use outrigger_mutants::mutant;
-use outrigger_storage::snapshot_store::{NotFetched, ValueLog};
+use outrigger_storage::snapshot_store::ValueLog;
 
 use super::board::Board;
 use super::fetch::{Network, Poll};
@@ -96,7 +95,7 @@ impl Healer {
         let can_free_files = !has_failed && values.stats().damaged_files > 0;
         Healed {
             is_snapshot_due: (has_repaired || can_free_files) && !mutant!(RepairNotPersisted),
-            declarations: lost.chain(found).filter(|_| view.level() >= Level::THIRD).collect(),
+            declarations: lost.chain(found).collect(),
         }
     }
 }
@@ -127,9 +126,8 @@ fn repair(
         Ok(bytes) => {
             return values.repair(value.file, value.reference(), &bytes).then_some(()).ok_or(NoCopy::NotNow);
         }
-        Err(NotFetched::NoCopy(NoCopy::Compacted)) => return Err(NoCopy::Compacted),
-        Err(NotFetched::NoCopy(reason)) => reason,
-        Err(NotFetched::Unsupported) => NoCopy::NotNow,
+        Err(NoCopy::Compacted) => return Err(NoCopy::Compacted),
+        Err(reason) => reason,
     };
     values.rebuild_if_possible(value);
     Err(reason)

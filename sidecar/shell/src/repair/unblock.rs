@@ -11,7 +11,7 @@ use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::{Index, MemberId};
 use outrigger_core::values::{NoCopy, ValueId};
 use outrigger_mutants::mutant;
-use outrigger_storage::snapshot_store::{Hold, NotFetched, SnapshotStore, StoreError};
+use outrigger_storage::snapshot_store::{Hold, SnapshotStore, StoreError};
 
 use super::board::{Board, Remedy, Standing, Waiting};
 use super::decide::{Decision, Witness, decide};
@@ -82,7 +82,7 @@ impl Unblocker {
         let wanted = blocked.value.as_ref().filter(|_| !self.holds.contains_key(&index));
         let poll = Poll::of(network, wanted);
         if let Some(id) = wanted
-            && let Some(bytes) = fetched(&poll, id, &applier.view(), network)
+            && let Some(bytes) = fetched(&poll, id, network)
         {
             self.supply(applier, id, bytes);
             return Some(Next::Apply);
@@ -110,7 +110,7 @@ impl Unblocker {
     fn standing(&self) -> Standing {
         match self.holds.get(&self.attempts.index) {
             Some(Hold::Unapplied) => Standing::Held(Hold::Unapplied),
-            // Left by 0.2.0, whose members fail the entry once all report this hold.
+            // The version that wrote this hold failed the entry once all members reported it.
             Some(Hold::Confirmed) => Standing::Replaying,
             None if self.attempts.index <= self.replayed && !mutant!(ReplayedEntryFails) => {
                 Standing::Replaying
@@ -136,7 +136,6 @@ impl Unblocker {
         let witness = |member| match poll.0.get(member) {
             None => Witness::Removed,
             Some(Reply::Silent) => Witness::Silent,
-            Some(Reply::Unsupported) => Witness::Undecided,
             Some(Reply::Responded(response)) => {
                 let waiting = response
                     .waiting
@@ -206,14 +205,8 @@ impl Unblocker {
     }
 }
 
-fn fetched(poll: &Poll, id: &ValueId, view: &View, network: &dyn Network) -> Option<Bytes> {
+fn fetched(poll: &Poll, id: &ValueId, network: &dyn Network) -> Option<Bytes> {
     let fetched = poll.value();
     network.report(id, &"the applier cannot read it", fetched.clone().map(drop));
-    if fetched == Err(NotFetched::Unsupported)
-        && let Some(value) = view.live_value(id)
-    {
-        // An ordinary read faults the volume.
-        value.check().ok()?;
-    }
     fetched.ok()
 }

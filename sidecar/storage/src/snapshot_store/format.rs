@@ -18,7 +18,7 @@
 //!
 //! The CRC-32C of the whole file, which peers compare, follows from the trailer, without reading the file.
 //!
-//! A file of version 1 is self-contained. Version 2 needs feature level 2, and refers to value files. Its first chunk lists them: repeated
+//! A file of version 1 is self-contained. Version 2 refers to value files. Its first chunk lists them: repeated
 //! ID `u64` and needed length `u64`. It is never sent to a peer.
 
 use bytes::BufMut;

@@ -18,7 +18,7 @@ const CONFIRMED: &str = ".confirmed";
 pub enum Hold {
     /// This member has never applied it.
     Unapplied,
-    /// A person has accepted that its outcome may change. Only 0.2.0 creates this hold.
+    /// A person has accepted that its outcome may change. It is no longer created, but a volume may have one.
     Confirmed,
 }
 

@@ -33,9 +33,7 @@ pub use incoming::{Incoming, Transfer};
 pub use outgoing::Outgoing;
 pub use reader::{Chunks, SnapshotReader};
 pub(crate) use reserve::{give_back, release_reserve};
-pub use values::{
-    MAX_INLINE_BYTES, NotFetched, Peers, ValueList, ValueLog, ValueOptions, ValueScan, ValueStats,
-};
+pub use values::{MAX_INLINE_BYTES, Peers, ValueList, ValueLog, ValueOptions, ValueScan, ValueStats};
 pub use writer::SnapshotWriter;
 
 const PREFIX: &str = "snap-";

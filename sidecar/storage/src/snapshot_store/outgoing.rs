@@ -1,7 +1,7 @@
 //! A snapshot as it is sent to another member: in format version 1, with all values in it.
 //!
 //! If the snapshot refers to value files, these bytes are produced while they are read, so sending takes no disk space.
-//! From feature level 3 on, a damaged value that no member supplies is left out, and the receiver repairs it when it can.
+//! A damaged value that no member supplies is left out, and the receiver repairs it when it can.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

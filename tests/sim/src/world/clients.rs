@@ -419,6 +419,7 @@ pub(super) fn refused(refusal: &Refusal) -> Outcome {
         | Refusal::NoMemory(_)
         | Refusal::TooLarge { .. }
         | Refusal::NotFormed
+        | Refusal::BelowOldestLevel { .. }
         | Refusal::Stopped
         | Refusal::LevelTooLow { .. }
         | Refusal::Membership(_) => Outcome::Failed,

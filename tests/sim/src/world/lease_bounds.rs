@@ -42,7 +42,7 @@ impl World {
 
     fn grant_probe(&mut self, pod: u8, id: i64) {
         let grant = KvOp::LeaseGrant(LeaseGrant { id, ttl_seconds: TTL_SECONDS });
-        self.send_to(pod, [self.probe(pod, grant)]);
+        self.send_to(pod, [self.probe(grant)]);
     }
 
     /// Sends the keepalives that are due, and grants a lease that nobody renews.

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use outrigger_core::applier::Output;
 use outrigger_core::auth::Principal;
 use outrigger_core::lease::LeaseRequest;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Command, KeyRange, KvOp, LeaseGrant, Put};
 use outrigger_core::types::LeaseId;
 use outrigger_core::watch::{Create, Response, StreamId};
@@ -87,10 +86,8 @@ fn watch() -> Request {
 }
 
 impl World {
-    pub(super) fn probe(&self, pod: u8, op: KvOp) -> NodeInput {
-        let has_users =
-            self.schedule.auth && self.status_of(pod).is_some_and(|status| status.level >= Level::SECOND);
-        let command = Command::by(op, has_users.then(Principal::internal));
+    pub(super) fn probe(&self, op: KvOp) -> NodeInput {
+        let command = Command::by(op, self.schedule.auth.then(Principal::internal));
         NodeInput::Propose { command: command.encode_to_bytes(), caller: (CALLER, self.now) }
     }
 
@@ -118,7 +115,7 @@ impl World {
                 );
             }
             let grant = KvOp::LeaseGrant(LeaseGrant { id: LEASE.0, ttl_seconds: TTL_SECONDS });
-            self.send_to(first, [self.probe(first, grant)]);
+            self.send_to(first, [self.probe(grant)]);
             self.run_until(self.now + 50 * MS);
         }
         for &pod in pods {
@@ -151,7 +148,7 @@ impl World {
     }
 
     pub(super) fn send_write(&mut self, pod: u8) {
-        self.send_to(pod, [self.probe(pod, KvOp::Put(Put { key: KEY, ..Put::default() }))]);
+        self.send_to(pod, [self.probe(KvOp::Put(Put { key: KEY, ..Put::default() }))]);
     }
 
     pub(super) fn send_read(&mut self, pod: u8) {

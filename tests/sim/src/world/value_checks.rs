@@ -1,10 +1,9 @@
-//! What must hold for value files: none exists below feature level 2, large values end up in them, and garbage is deleted.
+//! What must hold for value files: large values end up in them, and garbage is deleted.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use outrigger_core::event::Event;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{KeySpace, View};
 use outrigger_core::state_machine::StateMachine as _;
 use outrigger_storage::snapshot_store::{SnapshotId, SnapshotStore, snapshot_dir};
@@ -47,30 +46,6 @@ pub(super) fn in_memory(view: &View) -> View {
 }
 
 impl World {
-    /// Checks that a member below level 2 has written nothing that the previous release cannot read.
-    pub(super) fn check_level_of_files(&mut self, running: &mut Running) {
-        if running.values.has_level == Some(true) {
-            return;
-        }
-        let has_level = running.node().status().level >= Level::SECOND;
-        let before = running.values.has_level.replace(has_level);
-        if has_level {
-            if before.is_some() && !running.view.is_empty() {
-                self.coverage.note("level rose with values in memory");
-            }
-            return;
-        }
-        let disk = &running.values.disk;
-        let files = value_files(disk);
-        let mut snapshots = running.snapshots.store().list().unwrap_or_default();
-        snapshots.retain(|id| refers_to_values(disk, *id));
-        if !files.is_empty() || !snapshots.is_empty() {
-            let what =
-                format!("{} has {files:?}, and these refer to value files: {snapshots:?}", running.own.name);
-            self.broken("no value is in a file below level 2", what);
-        }
-    }
-
     /// Requests a snapshot of every member, now that nobody writes, and waits until their value files are in order.
     pub(super) fn check_value_files(&mut self) {
         let pods = self.operator.pods();

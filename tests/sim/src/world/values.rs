@@ -60,8 +60,6 @@ pub(super) struct Keeper {
     pub(super) random: Random,
     garbage: Garbage,
     copies: Copies,
-    /// Whether the member was at a level that stores values when it was last checked.
-    pub(super) has_level: Option<bool>,
 }
 
 impl Keeper {
@@ -84,7 +82,6 @@ impl Keeper {
             garbage: Garbage::new(options.file_bytes),
             copies: Copies::default(),
             random,
-            has_level: None,
         }
     }
 
@@ -150,7 +147,6 @@ impl World {
         if keeper.copies.is_snapshot_due(values.unlisted_bytes(), keeper.options.file_bytes) {
             *is_snapshot_due = true;
         }
-        self.check_level_of_files(running);
         if is_periodic {
             return self.scrub_and_heal(process);
         }

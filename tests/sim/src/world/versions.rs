@@ -17,12 +17,12 @@ use super::event::At;
 use super::process::Running;
 use crate::random::Random;
 
-/// One above this build's level, so that an upgrade enables both the real commands and the test build's.
+/// One above this build's level, so that an upgrade enables the test build's commands.
 pub(super) const NEWER: Level = Level(Level::UNDERSTOOD.0 + 1);
 /// The level of every pod in a run with one version.
 const USUAL: Level = if cfg!(feature = "next-level") { NEWER } else { Level::UNDERSTOOD };
 
-/// Every so many seeds, a run has two versions. In a third of those the older one has level 3, and otherwise level 1.
+/// Every so many seeds, a run has two versions. The older one understands only [`Level::OLDEST`].
 const MIXED_EVERY: u64 = 4;
 /// Of 1000 processes after a pod's first, how many are of the newer version.
 const UPGRADED: u32 = 800;
@@ -37,9 +37,7 @@ pub(super) struct Versions {
     random: Random,
     /// What each pod's process understands.
     understood: BTreeMap<u8, Level>,
-    /// The level of the older version, if versions are mixed.
-    older: Level,
-    /// Each level above the first that a cluster has reached, with the entry that set it. That is `None` if no applier was given the entry
+    /// Each level above the oldest that a cluster has reached, with the entry that set it. That is `None` if no applier was given the entry
     /// before a member was recovered behind it.
     raised: BTreeMap<ClusterId, BTreeMap<Level, Option<Index>>>,
     /// The arbiters after each membership entry.
@@ -56,7 +54,6 @@ impl Versions {
             understood: BTreeMap::new(),
             raised: BTreeMap::new(),
             arbiters: BTreeMap::new(),
-            older: if seed % (3 * MIXED_EVERY) == MIXED_EVERY { Level::THIRD } else { Level::FIRST },
         }
     }
 
@@ -85,7 +82,7 @@ impl World {
         }
         let is_first = !versions.understood.contains_key(&pod);
         let is_newer = versions.is_over || (!is_first && versions.random.chance(UPGRADED));
-        let chosen = if is_newer { NEWER } else { versions.older };
+        let chosen = if is_newer { NEWER } else { Level::OLDEST };
         if versions.understood.insert(pod, chosen).is_some_and(|before| before > chosen) {
             self.coverage.note("older version put back");
         }
@@ -118,7 +115,7 @@ impl World {
     /// Notes the level of a member that was recovered, which may have applied the entry that raised it.
     pub(super) fn see_recovered_level(&mut self, running: &Running) {
         let level = running.node().status().level;
-        if level > Level::FIRST {
+        if level > Level::OLDEST {
             self.versions.raised.entry(running.cluster).or_default().entry(level).or_insert(None);
         }
     }
@@ -129,12 +126,13 @@ impl World {
         for ApplyItem { index, kind, .. } in items {
             let raised = self.versions.raised.entry(cluster).or_default();
             let highest = |counts: &dyn Fn(Option<Index>) -> bool| {
-                raised.iter().rfind(|(_, at)| counts(**at)).map_or(Level::FIRST, |(level, _)| *level)
+                raised.iter().rfind(|(_, at)| counts(**at)).map_or(Level::OLDEST, |(level, _)| *level)
             };
             let allowed = highest(&|at| at.is_none_or(|at| at < *index));
             let needed = match kind {
                 ApplyKind::Command { command, .. } => {
-                    let needed = Command::from_bytes(command).map_or(Level::FIRST, |command| command.needs());
+                    let needed =
+                        Command::from_bytes(command).map_or(Level::OLDEST, |command| command.needs());
                     if needed > allowed {
                         let what = format!("{index} needs level {needed}, and the cluster has {allowed}");
                         self.broken("no command comes before its level", what);
@@ -152,12 +150,11 @@ impl World {
                     } else if level > allowed && !raised.contains_key(&level) {
                         raised.insert(level, Some(*index));
                         self.coverage.note("feature level rose");
-                        self.coverage.add("feature level rose from 3", (allowed == Level::THIRD).into());
                     }
                     self.see_arbiters(*index, membership);
                     level
                 }
-                ApplyKind::Expiry(_) | ApplyKind::Empty => Level::FIRST,
+                ApplyKind::Expiry(_) | ApplyKind::Empty => Level::OLDEST,
             };
             if needed > understood {
                 let what =
@@ -167,16 +164,15 @@ impl World {
         }
     }
 
-    /// Checks that every member has the same arbiters after an entry, and none below feature level 4.
+    /// Checks that every member has the same arbiters after an entry.
     fn see_arbiters(&mut self, index: Index, membership: &Membership) {
         let arbiters = &membership.arbiters;
         self.coverage.add("arbiter recorded", (!arbiters.is_empty()).into());
         let first =
             self.versions.arbiters.entry((membership.cluster, index)).or_insert_with(|| arbiters.clone());
-        if first != arbiters || (membership.level < Level::FOURTH && !arbiters.is_empty()) {
-            let what =
-                format!("{index} leaves {arbiters:?} at level {}, and elsewhere {first:?}", membership.level);
-            self.broken("the log records the arbiters from level 4 on", what);
+        if first != arbiters {
+            let what = format!("{index} leaves {arbiters:?}, and elsewhere {first:?}");
+            self.broken("all members record the same arbiters", what);
         }
     }
 }

@@ -58,6 +58,7 @@ impl Scene {
             client_url: known.client_url,
             boot_nonce: STRANGER,
             boot_count: 1,
+            level: self.before.level,
             ..Hello::default()
         }
     }

@@ -6,7 +6,6 @@ use outrigger_mutants::mutant;
 use crate::app_log::{
     AppLog, Caller, Hold, KeyRejected, KeyUse, Position, Proposal, Rejected, ReserveUse, SaveProgress, Stamp,
 };
-use crate::level::Level;
 use crate::mvcc::response::KvRefusal;
 use crate::types::{MemberId, Term};
 
@@ -22,7 +21,7 @@ pub struct AppCommand {
     /// The call's number there.
     #[prost(fixed64, tag = "3")]
     pub call: u64,
-    /// When it was proposed, in milliseconds since the Unix epoch. This and the following fields need feature level 2.
+    /// When it was proposed, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub time_millis: u64,
     /// A random number for the application.
@@ -36,7 +35,7 @@ pub struct AppCommand {
     pub key: Option<Box<KeyUse>>,
 }
 
-/// Commands that share a log entry. It needs feature level 3.
+/// Commands that share a log entry.
 ///
 /// Either all get consecutive numbers, and the response has the last one's position, or none is accepted.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
@@ -46,7 +45,7 @@ pub struct AppBatch {
     pub commands: Vec<AppCommand>,
 }
 
-/// A step of skipping a command. It needs feature level 2.
+/// A step of skipping a command.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct SkipApp {
     /// The id of the hold.
@@ -79,7 +78,7 @@ pub struct SetAppLimit {
     pub bytes: u64,
 }
 
-/// Sets the application's version. It needs feature level 3.
+/// Sets the application's version.
 #[derive(Clone, PartialEq, Eq, ::prost::Message)]
 pub struct SetAppVersion {
     /// The version never falls.
@@ -177,10 +176,6 @@ impl AppBatch {
             log.accept_all(term, self.commands.iter().map(AppCommand::proposal))
         })
     }
-
-    pub(in crate::mvcc) fn needs(&self) -> Level {
-        self.commands.iter().map(AppCommand::needs).fold(Level::THIRD, Level::max)
-    }
 }
 
 impl AppCommand {
@@ -194,17 +189,6 @@ impl AppCommand {
             caller: Caller { member: MemberId(self.member), call: self.call },
             stamp: Stamp { time_millis: self.time_millis, seed: self.seed },
             reserve: self.reserve(),
-        }
-    }
-
-    pub(in crate::mvcc) const fn needs(&self) -> Level {
-        let Self { command: _, member: _, call: _, time_millis, seed, reserve, key } = self;
-        if key.is_some() {
-            Level::FOURTH
-        } else if *time_millis == 0 && *seed == 0 && *reserve == 0 {
-            Level::FIRST
-        } else {
-            Level::SECOND
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::app_log::KeyRecords;
 use crate::auth::{AuthCommand, AuthOp, Principal};
 use crate::level::Level;
 
-/// The default limit of operations (or compares) in one list of a transaction, as in etcd. Below feature level 2 it is fixed.
+/// The default limit of operations (or compares) in one list of a transaction, as in etcd.
 pub const MAX_TXN_OPS: usize = 128;
 
 /// Puts below this prefix count as commands of the next level, in the build that has one.
@@ -395,7 +395,7 @@ impl Command {
         Self::by(op, None)
     }
 
-    /// A command and its sender. A principal needs feature level 2, so pass `None` while auth is disabled.
+    /// A command and its sender. Pass `None` while auth is disabled.
     #[must_use]
     pub const fn by(op: KvOp, principal: Option<Principal>) -> Self {
         Self { op: Some(op), principal }
@@ -422,22 +422,27 @@ impl Command {
             Some(KvOp::Put(put)) if cfg!(feature = "next-level") && put.key.starts_with(NEXT_LEVEL_KEYS) => {
                 Level(Level::UNDERSTOOD.0 + 1)
             }
-            _ if self.principal.is_some() => Level::SECOND,
-            Some(KvOp::Txn(txn)) if txn.exceeds(MAX_TXN_OPS) => Level::SECOND,
-            Some(KvOp::Put(_) | KvOp::DeleteRange(_) | KvOp::Txn(_) | KvOp::Compact(_)) => Level::ZERO,
             Some(
-                KvOp::LeaseGrant(_)
+                KvOp::Put(_)
+                | KvOp::DeleteRange(_)
+                | KvOp::Txn(_)
+                | KvOp::Compact(_)
+                | KvOp::LeaseGrant(_)
                 | KvOp::LeaseRevoke(_)
                 | KvOp::SetAlarm(_)
                 | KvOp::SetAppLimit(_)
-                | KvOp::SaveApp(_),
+                | KvOp::SaveApp(_)
+                | KvOp::AppCommand(_)
+                | KvOp::AutoCompact(_)
+                | KvOp::Auth(_)
+                | KvOp::SkipApp(_)
+                | KvOp::DeclareLoss(_)
+                | KvOp::SetAppVersion(_)
+                | KvOp::AppBatch(_)
+                | KvOp::RememberKeys(_)
+                | KvOp::Amend(_),
             )
-            | None => Level::FIRST,
-            Some(KvOp::AppCommand(command)) => command.needs(),
-            Some(KvOp::AutoCompact(_) | KvOp::Auth(_) | KvOp::SkipApp(_)) => Level::SECOND,
-            Some(KvOp::DeclareLoss(_) | KvOp::SetAppVersion(_)) => Level::THIRD,
-            Some(KvOp::AppBatch(batch)) => batch.needs(),
-            Some(KvOp::RememberKeys(_) | KvOp::Amend(_)) => Level::FOURTH,
+            | None => Level::OLDEST,
         }
     }
 

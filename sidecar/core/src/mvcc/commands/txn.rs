@@ -34,14 +34,6 @@ impl Txn {
         u64::max(self.success.iter().map(deleted).sum(), self.failure.iter().map(deleted).sum())
     }
 
-    /// Whether a list is longer than `limit`, less the longest list of each transaction around it.
-    pub(super) fn exceeds(&self, limit: usize) -> bool {
-        let longest = self.compare.len().max(self.success.len()).max(self.failure.len());
-        let Some(left) = limit.checked_sub(longest) else { return true };
-        let mut operations = self.success.iter().chain(&self.failure);
-        operations.any(|operation| matches!(&operation.op, Some(TxnOp::Txn(inner)) if inner.exceeds(left)))
-    }
-
     pub(super) fn grows(&self) -> bool {
         self.success.iter().chain(&self.failure).any(|operation| match &operation.op {
             None | Some(TxnOp::Put(_)) => true,

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::summary::is_unwritten;
-use crate::level::Level;
 use crate::mvcc::commands::auto_compact_command::{AutoCompact, HistorySummary};
-use crate::mvcc::commands::command::{Command, Compact, KeyRange, KvOp};
+use crate::mvcc::commands::command::{Command, KeyRange, KvOp};
 use crate::mvcc::commands::span::Span;
 use crate::mvcc::response::KvRefusal;
 use crate::mvcc::state::row::Mark;
@@ -18,14 +17,11 @@ const MAX_CHECKED_KEYS: usize = 256;
 impl View {
     /// The command that compacts automatically at `revision`, with a summary of at most `summary_bytes`.
     ///
-    /// This reads every write that is to be dropped, so it can take seconds. Below feature level 2 it returns a plain compaction.
+    /// This reads every write that is to be dropped, so it can take seconds.
     #[must_use]
     pub fn auto_compaction(&self, revision: i64, summary_bytes: usize) -> Command {
         // A summary cannot cover writes that this view does not have.
         let revision = revision.min(self.revision);
-        if self.level < Level::SECOND {
-            return Command::new(KvOp::Compact(Compact { revision }));
-        }
         let empty = HistorySummary { since: self.summarized_since(), ..HistorySummary::default() };
         let writes = self.log_from(Mark::start_of(self.compacted));
         let dropped = writes.take_while(|row| row.mark().revision < revision);

@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes};
 use super::super::state::row::Row;
 use super::read::take_row;
 use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_self_contained};
-use super::{Kind, Layout};
+use super::{FORMAT, Kind, format_of};
 use crate::mvcc::stored::StoredValue;
 use crate::values::{Unreadable, ValueFiles};
 
@@ -23,7 +23,7 @@ impl ExpandedChunk {
     /// Whether a snapshot that starts with this chunk may leave values out.
     #[must_use]
     pub fn may_omit(header: &[u8]) -> bool {
-        header.get(1).is_some_and(|format| *format >= Layout::Fifth.format())
+        format_of(header).is_some_and(|format| format >= FORMAT)
     }
 
     /// The chunks that replace `chunk`; `None` if it does not decode, or refers to a file that is not in `files`.
@@ -34,8 +34,8 @@ impl ExpandedChunk {
         mut omits: impl FnMut(StoredValue<'_>) -> bool,
     ) -> Option<Vec<Self>> {
         let (kind, mut rest) = chunk.split_first()?;
-        // Rows have the same kind bytes in all layouts of feature level 2.
-        if !matches!(Layout::Second.kind_of(*kind), Some(Kind::Before | Kind::Since)) {
+        // Rows have the same kind bytes in every layout that may refer to value files.
+        if !matches!(Kind::of(*kind), Some(Kind::Before | Kind::Since)) {
             return Some(vec![Self { head: chunk.clone(), rows: Vec::new(), bytes: chunk.len() }]);
         }
         let mut chunks: Vec<Self> = Vec::new();

@@ -12,65 +12,29 @@
 //! | 4 rows from before | repeated: length `u32`, row (its form is in `row`) |
 //! | 5 writes since | repeated: length `u32`, row |
 //! | 6 the application's log | what it may cost, and three times number, term and save: the last command that is dropped, the saved state, the one that is being saved; `u64` each, zeros for none |
-//! | 7 commands of the application | repeated: term `u64`, the caller's member and call `u64`, length `u32`, command; the first follows the last one that is dropped |
+//! | 7 commands of the application | repeated: term, the caller's member and call, time and seed `u64`, skipped `u8`, length `u32`, command; the first follows the last one that is dropped |
 //! | 8 the application's saved state | repeated: length `u32`, bytes |
 //! | 9 the state that is being saved | as 8 |
-//! | 10 end | how many leases, alarms, rows, writes, commands, bytes of both states: `u64` each |
+//! | 10 summary | one `HistorySummary` in protobuf encoding |
+//! | 12 auth | repeated: length `u32`, an `AuthRecord` in protobuf encoding |
+//! | 13 time and hold | once the application's log has had a stamp or a hold: the time of the last command, the id of the hold and its command, `u64` each, zeros for no hold |
+//! | 14 blocked commands | repeated: the id of its hold `u64`, the end of the block `u64`, length `u32`, command |
+//! | 15 lost keys | repeated: length `u32`, a live key whose value is lost |
+//! | 16 application versions | [`crate::app_log::Versions::encode`], if there are any |
+//! | 17 idempotency keys | repeated: length `u32`, a [`crate::app_log::KeyRecords`] in protobuf encoding |
+//! | 11 end | how many leases, alarms, rows, writes, commands, bytes of both states, bytes of the summary, auth records, records of kinds 13, 14, 16 and 17, and lost keys: `u64` each |
 //!
-//! Numbers are little-endian. A kind never follows a higher one, and nothing follows the end: a snapshot that lost
+//! Numbers are little-endian. The kinds come in the order of the table, and nothing follows the end: a snapshot that lost
 //! chunks is refused. The store of the chunks must detect bit rot.
 //!
-//! That is the second layout. The first one has the same format number, header and rows, and these kinds:
+//! The format number is 5 once the table of idempotency keys is in use. Until then it is 4, which has no kind 17. `legacy` reads the lower ones.
 //!
-//! | kind | content |
-//! | --- | --- |
-//! | 1 header | as above |
-//! | 2 leases | repeated: id `i64`, TTL in seconds `i64` |
-//! | 3 rows from before | as 4 above |
-//! | 4 writes since | as 5 above |
-//! | 5 end | how many leases, rows, writes: `u64` each |
-//!
-//! The third layout has format number 2. It is written only for a view with a summary of compacted history or with auth state, both
-//! of which need feature level 2. Kinds 1 to 9 are those of the second layout:
-//!
-//! | kind | content |
-//! | --- | --- |
-//! | 10 summary | one `HistorySummary` in protobuf encoding |
-//! | 12 auth | repeated: length `u32`, an `AuthRecord` in protobuf encoding; these chunks come before the end |
-//! | 11 end | as in the second layout, then the bytes of the summary `u64`, and the number of auth records `u64` unless it is 0 |
-//!
-//! The fourth layout has format number 3. It is written only once the application's log has had a stamp or a hold, which need feature level 2.
-//! It is the third layout with these changes:
-//!
-//! | kind | content |
-//! | --- | --- |
-//! | 7 commands of the application | repeated: term, the caller's member and call, time and seed `u64`, skipped `u8`, length `u32`, command |
-//! | 13 time and hold | the time of the last command, the id of the hold and its command: `u64` each, zeros for no hold; follows the auth chunks |
-//! | 14 blocked commands | repeated: the id of its hold `u64`, the end of the block `u64`, length `u32`, command |
-//! | 11 end | as in the third layout, but always with the number of auth records, then the number of records of kinds 13 and 14 `u64` |
-//!
-//! The fifth layout has format number 4, and is always written from feature level 3 on. A row may have the file ID 0, which means that its value
-//! was left out. It is the fourth layout with these changes:
-//!
-//! | kind | content |
-//! | --- | --- |
-//! | 13 time and hold | only once the application's log has had a stamp or a hold |
-//! | 15 lost keys | repeated: length `u32`, a live key whose value is lost; follows kind 14 |
-//! | 16 application versions | [`crate::app_log::Versions::encode`], if there are any; one record, counted with kinds 13 and 14 |
-//! | 11 end | as in the fourth layout, then the number of lost keys `u64` |
-//!
-//! The sixth layout has format number 5. It is written once the table of idempotency keys is in use, which needs feature level 4.
-//! It is the fifth layout with one more kind:
-//!
-//! | kind | content |
-//! | --- | --- |
-//! | 17 idempotency keys | repeated: length `u32`, a [`crate::app_log::KeyRecords`] in protobuf encoding; counted with kinds 13 and 14 |
-//!
-//! From feature level 2 on, rows of kinds 4 and 5 may refer to value files. The snapshot file then has format version 2.
+//! Rows may refer to value files. The snapshot file then has format version 2. A row with the file ID 0 has had its value left out.
 //!
 //! A released layout must not change. Another layout needs a new format number and a new feature level.
 
 mod expand;
+mod legacy;
 mod read;
 mod write;
 
@@ -98,95 +62,49 @@ enum Kind {
     End,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Layout {
-    /// Written at feature level 0.
-    First,
-    #[default]
-    Second,
-    Third,
-    Fourth,
-    Fifth,
-    Sixth,
+/// The format number of a snapshot without idempotency keys.
+const FORMAT: u8 = 4;
+/// The format number of a snapshot that has [`Kind::AppKeys`].
+const FORMAT_WITH_KEYS: u8 = 5;
+
+impl Kind {
+    /// In the order of their bytes, which start at 1.
+    const ALL: [Self; 17] = [
+        Self::Header,
+        Self::Leases,
+        Self::Alarms,
+        Self::Before,
+        Self::Since,
+        Self::AppLog,
+        Self::AppCommands,
+        Self::AppSaved,
+        Self::AppSaving,
+        Self::Summary,
+        Self::End,
+        Self::Auth,
+        Self::AppTimeAndHold,
+        Self::AppBlocked,
+        Self::Lost,
+        Self::AppVersions,
+        Self::AppKeys,
+    ];
+
+    /// The kind of a chunk that starts with this byte.
+    fn of(byte: u8) -> Option<Self> {
+        Self::ALL.get(usize::from(byte).checked_sub(1)?).copied()
+    }
+
+    /// The byte that a chunk of this kind starts with.
+    fn byte(self) -> u8 {
+        let byte = (1..).zip(Self::ALL).find_map(|(byte, kind)| (kind == self).then_some(byte));
+        assert!(byte.is_some(), "every kind of chunk has a byte");
+        byte.unwrap_or_default()
+    }
 }
 
-impl Layout {
-    /// The format number in the header.
-    const fn format(self) -> u8 {
-        match self {
-            Self::First | Self::Second => 1,
-            Self::Third => 2,
-            Self::Fourth => 3,
-            Self::Fifth => 4,
-            Self::Sixth => 5,
-        }
-    }
-
-    /// The byte that a chunk of each kind starts with.
-    const fn kinds(self) -> &'static [(u8, Kind)] {
-        match self {
-            Self::First => {
-                &[(1, Kind::Header), (2, Kind::Leases), (3, Kind::Before), (4, Kind::Since), (5, Kind::End)]
-            }
-            Self::Second => &[
-                (1, Kind::Header),
-                (2, Kind::Leases),
-                (3, Kind::Alarms),
-                (4, Kind::Before),
-                (5, Kind::Since),
-                (6, Kind::AppLog),
-                (7, Kind::AppCommands),
-                (8, Kind::AppSaved),
-                (9, Kind::AppSaving),
-                (10, Kind::End),
-            ],
-            Self::Third => &[
-                (1, Kind::Header),
-                (2, Kind::Leases),
-                (3, Kind::Alarms),
-                (4, Kind::Before),
-                (5, Kind::Since),
-                (6, Kind::AppLog),
-                (7, Kind::AppCommands),
-                (8, Kind::AppSaved),
-                (9, Kind::AppSaving),
-                (10, Kind::Summary),
-                (12, Kind::Auth),
-                (11, Kind::End),
-            ],
-            Self::Fourth | Self::Fifth | Self::Sixth => &[
-                (1, Kind::Header),
-                (2, Kind::Leases),
-                (3, Kind::Alarms),
-                (4, Kind::Before),
-                (5, Kind::Since),
-                (6, Kind::AppLog),
-                (7, Kind::AppCommands),
-                (8, Kind::AppSaved),
-                (9, Kind::AppSaving),
-                (10, Kind::Summary),
-                (12, Kind::Auth),
-                (13, Kind::AppTimeAndHold),
-                (14, Kind::AppBlocked),
-                (15, Kind::Lost),
-                (16, Kind::AppVersions),
-                (17, Kind::AppKeys),
-                (11, Kind::End),
-            ],
-        }
-    }
-
-    fn kind_of(self, byte: u8) -> Option<Kind> {
-        let kind = self.kinds().iter().find_map(|(number, kind)| (*number == byte).then_some(*kind));
-        kind.filter(|kind| !matches!(kind, Kind::Lost | Kind::AppVersions) || self >= Self::Fifth)
-            .filter(|kind| *kind != Kind::AppKeys || self >= Self::Sixth)
-    }
-
-    fn byte_of(self, kind: Kind) -> u8 {
-        let found = self.kinds().iter().find(|(_, known)| *known == kind);
-        assert!(found.is_some(), "a view is written only in a layout that holds all of it");
-        found.map_or(0, |(byte, _)| *byte)
-    }
+/// The format number in a snapshot's first chunk.
+fn format_of(header: &[u8]) -> Option<u8> {
+    header.get(1).copied()
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -206,7 +124,7 @@ struct Counts {
 
 impl Counts {
     /// The content of the end chunk.
-    fn encode(self, layout: Layout) -> Vec<u8> {
+    fn encode(self) -> Vec<u8> {
         let Self {
             leases,
             alarms,
@@ -219,20 +137,8 @@ impl Counts {
             app_records,
             lost,
         } = self;
-        let counts: &[u64] = match layout {
-            Layout::First => &[leases, before, since],
-            Layout::Second => &[leases, alarms, before, since, app_commands, app_state_bytes],
-            Layout::Third | Layout::Fourth | Layout::Fifth | Layout::Sixth => {
-                &[leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes]
-            }
-        };
-        let is_fourth = layout >= Layout::Fourth;
-        let auth = (auth > 0 || is_fourth).then_some(&auth);
-        counts
+        [leases, alarms, before, since, app_commands, app_state_bytes, summary_bytes, auth, app_records, lost]
             .iter()
-            .chain(auth)
-            .chain(is_fourth.then_some(&app_records))
-            .chain((layout >= Layout::Fifth).then_some(&lost))
             .flat_map(|count| count.to_le_bytes())
             .collect()
     }
@@ -245,21 +151,8 @@ mod tests {
     /// A fixture cannot show this, because a new kind of chunk may be written only for new data.
     #[test]
     fn released_layouts_gain_no_kinds_of_chunks() {
-        for (layout, format, last_kind) in [
-            (Layout::First, 1, 5),
-            (Layout::Second, 1, 10),
-            (Layout::Third, 2, 12),
-            (Layout::Fourth, 3, 14),
-            (Layout::Fifth, 4, 16),
-            (Layout::Sixth, 5, 17),
-        ] {
-            let kinds: Vec<u8> = (0..=u8::MAX).filter(|byte| layout.kind_of(*byte).is_some()).collect();
-            assert_eq!(
-                kinds,
-                Vec::from_iter(1..=last_kind),
-                "{layout:?} is released: add a layout at level 5"
-            );
-            assert_eq!(layout.format(), format, "{layout:?}");
-        }
+        let bytes: Vec<u8> = (0..=u8::MAX).filter_map(Kind::of).map(Kind::byte).collect();
+        assert_eq!(bytes, Vec::from_iter(1..=17), "these formats are released: add one at level 5");
+        assert_eq!((FORMAT, FORMAT_WITH_KEYS), (4, 5));
     }
 }

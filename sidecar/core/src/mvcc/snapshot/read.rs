@@ -8,7 +8,7 @@ use super::super::commands::alarm_command::SetAlarm;
 use super::super::state::row::{Mark, Row};
 use super::super::state::view::View;
 use super::super::values::spill::Spill;
-use super::{Counts, Kind, Layout};
+use super::{Counts, FORMAT, FORMAT_WITH_KEYS, Kind, format_of, legacy};
 use crate::app_log::{AppSnapshot, Applied, Blocked, Caller, Hold, Position, Stamp, Versions};
 use crate::auth::{AuthLoader, AuthRecord};
 use crate::lease::Lease;
@@ -16,62 +16,75 @@ use crate::state_machine::{ChunkSource, RestoreError};
 use crate::types::{Index, LeaseId, MemberId, Term};
 use crate::values::ValueFiles;
 
+pub(super) const UNKNOWN_KIND: &str = "the kind of chunk is unknown";
+const INCOMPLETE: &str = "the snapshot ends without its last chunk";
 const INVALID_AUTH: &str = "the users and roles are invalid";
 
 /// Rebuilds a view, checking that every row could have been written where it stands.
-///
-/// The header does not tell the first two layouts apart, so each chunk goes to every layout that has accepted the chunks before it. Their end
-/// chunks differ, so at most one accepts the whole snapshot. No row is valid in both, so none is held twice.
 pub(in crate::mvcc) fn restore(
     chunks: ChunkSource<'_>,
     files: &ValueFiles,
     spill: &mut Spill,
 ) -> Result<View, RestoreError> {
-    let layouts =
-        [Layout::Sixth, Layout::Fifth, Layout::Fourth, Layout::Third, Layout::First, Layout::Second];
-    let mut candidates = Vec::from(layouts.map(|layout| Restoring { layout, ..Restoring::default() }));
-    let mut count = 0;
-    for (number, chunk) in chunks.enumerate() {
-        let chunk = chunk.map_err(|source| RestoreError::Source { chunk: number, source })?;
-        let mut last_error = "";
-        candidates.retain_mut(|candidate| {
-            candidate.chunk(&chunk, files, spill).inspect_err(|error| last_error = *error).is_ok()
-        });
-        if candidates.is_empty() {
-            return Err(malformed(number, last_error));
-        }
-        count = number + 1;
+    let mut chunks = chunks.peekable();
+    let format = chunks.peek().and_then(|header| format_of(header.as_ref().ok()?));
+    if let Some(mut reader) = format.and_then(legacy::Reader::of) {
+        let count = feed(&mut chunks, |byte, records| reader.chunk(byte, records, files, spill))?;
+        return reader.finish().ok_or_else(|| malformed(count, INCOMPLETE));
     }
-    let complete = candidates.into_iter().find(|candidate| candidate.last == Some(Kind::End));
-    complete
-        .map(|restored| restored.view)
-        .ok_or_else(|| malformed(count, "the snapshot ends without its last chunk"))
+    let mut restoring = Restoring::default();
+    let count = feed(&mut chunks, |byte, records| {
+        restoring.chunk(Kind::of(byte).ok_or(UNKNOWN_KIND)?, records, files, spill)
+    })?;
+    restoring.finish().ok_or_else(|| malformed(count, INCOMPLETE))
+}
+
+/// Gives the first byte and the records of each chunk to `read`, and returns how many chunks there were.
+fn feed(
+    chunks: ChunkSource<'_>,
+    mut read: impl FnMut(u8, &[u8]) -> Result<(), &'static str>,
+) -> Result<usize, RestoreError> {
+    let mut count = 0;
+    for chunk in chunks {
+        let chunk = chunk.map_err(|source| RestoreError::Source { chunk: count, source })?;
+        let (byte, records) = chunk.split_first().ok_or_else(|| malformed(count, "the chunk is empty"))?;
+        read(*byte, records).map_err(|reason| malformed(count, reason))?;
+        count += 1;
+    }
+    Ok(count)
 }
 
 fn malformed(chunk: usize, reason: &str) -> RestoreError {
     RestoreError::Malformed { chunk, reason: reason.to_owned() }
 }
 
+/// A view that is being rebuilt from chunks of the current layout.
 #[derive(Default)]
-struct Restoring {
-    layout: Layout,
-    view: View,
+pub(super) struct Restoring {
+    has_keys: bool,
+    pub(super) view: View,
     auth: AuthLoader,
     last: Option<Kind>,
     /// The lowest mark that the next write may have.
     next: Mark,
-    counts: Counts,
+    pub(super) counts: Counts,
 }
 
 impl Restoring {
-    fn chunk(&mut self, chunk: &[u8], files: &ValueFiles, spill: &mut Spill) -> Result<(), &'static str> {
-        let (kind, mut rest) = chunk.split_first().ok_or("the chunk is empty")?;
-        let kind = self.layout.kind_of(*kind).ok_or("the kind of chunk is unknown")?;
+    /// The view, if the end chunk was read.
+    pub(super) fn finish(self) -> Option<View> {
+        (self.last == Some(Kind::End)).then_some(self.view)
+    }
+
+    pub(super) fn chunk(
+        &mut self,
+        kind: Kind,
+        rest: &[u8],
+        files: &ValueFiles,
+        spill: &mut Spill,
+    ) -> Result<(), &'static str> {
         let follows = match self.last {
             None => kind == Kind::Header,
-            Some(last) if self.layout == Layout::First => {
-                last != Kind::End && kind >= last && kind != Kind::Header
-            }
             // There is one record of the application's log, always.
             Some(last) if last < Kind::AppLog => kind >= last && kind != Kind::Header && kind <= Kind::AppLog,
             Some(last) => last != Kind::End && kind >= last && kind != Kind::AppLog,
@@ -79,14 +92,28 @@ impl Restoring {
         if !follows {
             return Err("the chunk is out of order");
         }
+        if kind == Kind::End && self.has_keys && self.last != Some(Kind::AppKeys) {
+            return Err("the idempotency keys are missing");
+        }
         self.last = Some(kind);
+        self.records(kind, rest, files, spill)
+    }
+
+    fn records(
+        &mut self,
+        kind: Kind,
+        mut rest: &[u8],
+        files: &ValueFiles,
+        spill: &mut Spill,
+    ) -> Result<(), &'static str> {
         match kind {
             Kind::Header => self.header(rest),
             Kind::Summary => self.summary(rest),
             Kind::Auth => self.auth(rest),
             Kind::Lost => self.lost(rest),
             Kind::AppVersions => self.app_versions(rest),
-            Kind::AppKeys => self.app_keys(rest),
+            Kind::AppKeys if self.has_keys => self.app_keys(rest),
+            Kind::AppKeys => Err(UNKNOWN_KIND),
             Kind::End => self.end(rest),
             Kind::Leases => {
                 while !rest.is_empty() {
@@ -138,9 +165,11 @@ impl Restoring {
         if rest.len() != 17 {
             return Err("the header has the wrong length");
         }
-        if rest.get_u8() != self.layout.format() {
-            return Err("the format is of another version");
-        }
+        self.has_keys = match rest.get_u8() {
+            FORMAT => false,
+            FORMAT_WITH_KEYS => true,
+            _ => return Err("the format is of another version"),
+        };
         self.view.revision = rest.get_i64_le();
         self.view.compacted = rest.get_i64_le();
         if self.view.revision < 1 || self.view.compacted > self.view.revision {
@@ -156,12 +185,7 @@ impl Restoring {
     fn lease(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
         let mut next = || rest.try_get_i64_le().map_err(|_| "a lease is cut off");
         let (id, ttl_seconds) = (LeaseId(next()?), next()?);
-        let granted_at = match self.layout {
-            Layout::First => Index(0),
-            Layout::Second | Layout::Third | Layout::Fourth | Layout::Fifth | Layout::Sixth => {
-                Index(next()?.cast_unsigned())
-            }
-        };
+        let granted_at = Index(next()?.cast_unsigned());
         let lease = Lease { id, ttl_seconds, granted_at };
         self.counts.leases += 1;
         if self.view.leases.grant(lease) { Ok(()) } else { Err("a lease is there twice") }
@@ -222,17 +246,13 @@ impl Restoring {
     }
 
     fn app_command(&mut self, rest: &mut &[u8]) -> Result<(), &'static str> {
-        let has_stamp = self.layout >= Layout::Fourth;
-        if rest.len() < if has_stamp { 41 } else { 24 } {
+        if rest.len() < 41 {
             return Err("a command of the application is cut off");
         }
         let term = Term(rest.get_u64_le());
         let caller = Caller { member: MemberId(rest.get_u64_le()), call: rest.get_u64_le() };
-        let (stamp, skipped) = if has_stamp {
-            (Stamp { time_millis: rest.get_u64_le(), seed: rest.get_u64_le() }, rest.get_u8())
-        } else {
-            (Stamp::default(), 0)
-        };
+        let stamp = Stamp { time_millis: rest.get_u64_le(), seed: rest.get_u64_le() };
+        let skipped = rest.get_u8();
         if skipped > 1 {
             return Err("a command of the application has an unknown flag");
         }
@@ -325,13 +345,7 @@ impl Restoring {
 
     fn end(&mut self, rest: &[u8]) -> Result<(), &'static str> {
         self.view.auth = Arc::new(std::mem::take(&mut self.auth).finish().map_err(|_| INVALID_AUTH)?);
-        if self.layout == Layout::Third && self.view.summary.is_none() && self.view.auth.is_unused() {
-            return Err("the summary or the auth state is missing");
-        }
-        if self.layout == Layout::Fourth && self.counts.app_records == 0 {
-            return Err("the application's time is missing");
-        }
-        let expected = self.counts.encode(self.layout);
+        let expected = self.counts.encode();
         if rest.len() != expected.len() {
             return Err("the end has the wrong length");
         }
@@ -343,7 +357,7 @@ pub(super) fn take_row(rest: &mut &[u8], files: &ValueFiles) -> Result<Row, &'st
     Row::parse(take_bytes(rest)?, files).ok_or("a row does not decode")
 }
 
-fn take_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {
+pub(super) fn take_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {
     const CUT_OFF: &str = "a record is cut off";
     if rest.len() < 4 {
         return Err(CUT_OFF);

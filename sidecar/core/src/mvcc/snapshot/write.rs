@@ -11,11 +11,10 @@ use super::super::commands::auto_compact_command::HistorySummary;
 use super::super::state::row::Row;
 use super::super::state::view::View;
 use super::super::stored::{rows_before, rows_since};
-use super::{Counts, Kind, Layout};
+use super::{Counts, FORMAT, FORMAT_WITH_KEYS, Kind};
 use crate::app_log::{AppLog, AppSnapshot, Applied, Blocked, KeyRecords};
 use crate::auth::AuthRecord;
 use crate::lease::Lease;
-use crate::level::Level;
 use crate::types::MemberId;
 use crate::values::{Extent, NO_FILE, Owner as _, Unreadable, ValueId};
 
@@ -57,29 +56,6 @@ fn pieces(state: Option<&Arc<AppSnapshot>>) -> impl Iterator<Item = &Bytes> + Se
     state.into_iter().flat_map(|state| state.pieces())
 }
 
-/// A layout that every member can read: the first at level 0, and the third and fourth only once there is something that needs them.
-///
-/// Level 0 refuses the commands that need the second layout. The view is checked anyway, so that no data is ever left out.
-fn layout_of(view: &View) -> Layout {
-    if !view.app_log.keys().is_unused() {
-        return Layout::Sixth;
-    }
-    if view.level >= Level::THIRD || !view.app_log.versions().is_empty() {
-        return Layout::Fifth;
-    }
-    if view.app_log.needs_level_two() {
-        return Layout::Fourth;
-    }
-    if view.summary.is_some() || !view.auth.is_unused() {
-        return Layout::Third;
-    }
-    let has_only_keys = view.leases.is_empty()
-        && view.alarms.iter().next().is_none()
-        && view.app_log.limit_bytes() == 0
-        && view.app_log.last().number == 0;
-    if view.level == Level::ZERO && has_only_keys { Layout::First } else { Layout::Second }
-}
-
 impl View {
     /// The chunks of a snapshot, one at a time. A row larger than a chunk is a chunk of its own. May block.
     ///
@@ -91,7 +67,7 @@ impl View {
         chunks(self, Box::new(move |out, row| put_row(out, row, &is_durable)))
     }
 
-    /// The chunks of a self-contained snapshot that leaves out these stored values. Leaving any out needs feature level 3. May block.
+    /// The chunks of a self-contained snapshot that leaves out these stored values. May block.
     pub fn chunks_without<'a>(
         &'a self,
         omitted: &'a BTreeSet<ValueId>,
@@ -110,14 +86,13 @@ fn chunks<'a>(
     view: &'a View,
     put_row: PutRow<'a>,
 ) -> impl Iterator<Item = Result<Bytes, Unreadable>> + Send + 'a {
-    let layout = layout_of(view);
     let has_versions = !view.app_log.versions().is_empty() && !mutant!(AppVersionsForgotten);
     let records = std::iter::once(Record::Header)
         .chain(view.leases.iter().map(Record::Lease))
         .chain(view.alarms.iter().map(|(kind, member)| Record::Alarm(kind, member)))
         .chain(rows_before(view).map(Record::Before))
         .chain(rows_since(view).map(Record::Since))
-        .chain((layout != Layout::First).then_some(Record::AppLog))
+        .chain(std::iter::once(Record::AppLog))
         .chain(kept_commands(view).map(Record::AppCommand))
         .chain(pieces(view.app_log.snapshot()).map(|piece| Record::AppState(Kind::AppSaved, piece)))
         .chain(
@@ -127,7 +102,7 @@ fn chunks<'a>(
         )
         .chain(view.summary.as_deref().map(Record::Summary))
         .chain(view.auth.records().map(Record::Auth))
-        .chain(view.app_log.needs_level_two().then_some(Record::AppTimeAndHold))
+        .chain(view.app_log.is_stamped().then_some(Record::AppTimeAndHold))
         .chain(view.app_log.blocked().iter().map(Record::AppBlocked))
         .chain(view.lost.iter().map(Record::Lost))
         .chain(has_versions.then_some(Record::AppVersions))
@@ -139,12 +114,11 @@ fn chunks<'a>(
                 .map(Record::AppKeys),
         )
         .chain(std::iter::once(Record::End));
-    Chunks { view, layout, put_row, records, pending: None, counts: Counts::default() }
+    Chunks { view, put_row, records, pending: None, counts: Counts::default() }
 }
 
 struct Chunks<'a, I> {
     view: &'a View,
-    layout: Layout,
     put_row: PutRow<'a>,
     records: I,
     /// The record that did not fit the last chunk.
@@ -159,7 +133,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
         self.counts.add(record);
         let kind = match record {
             Record::Header => {
-                put_header(&mut out, self.view, self.layout);
+                put_header(&mut out, self.view);
                 Kind::Header
             }
             Record::Lease(lease) => {
@@ -187,7 +161,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 *kind
             }
             Record::AppCommand(applied) => {
-                put_app_command(&mut out, applied, self.layout);
+                put_app_command(&mut out, applied);
                 Kind::AppCommands
             }
             Record::Summary(summary) => {
@@ -220,7 +194,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
                 Kind::AppKeys
             }
             Record::End => {
-                out = self.counts.encode(self.layout);
+                out = self.counts.encode();
                 Kind::End
             }
         };
@@ -247,8 +221,9 @@ impl Counts {
     }
 }
 
-fn put_header(out: &mut Vec<u8>, view: &View, layout: Layout) {
-    out.put_u8(layout.format());
+fn put_header(out: &mut Vec<u8>, view: &View) {
+    let has_keys = !view.app_log.keys().is_unused() && !mutant!(KeysForgotten);
+    out.put_u8(if has_keys { FORMAT_WITH_KEYS } else { FORMAT });
     out.put_i64_le(view.revision);
     out.put_i64_le(view.compacted);
 }
@@ -264,16 +239,14 @@ fn put_alarm(out: &mut Vec<u8>, kind: AlarmKind, member: MemberId) {
     out.put_u64_le(member.0);
 }
 
-fn put_app_command(out: &mut Vec<u8>, applied: &Applied, layout: Layout) {
+fn put_app_command(out: &mut Vec<u8>, applied: &Applied) {
     out.reserve_exact(APP_COMMAND_FIELDS_BYTES + applied.command.len());
     out.put_u64_le(applied.at.term.0);
     out.put_u64_le(applied.caller.member.0);
     out.put_u64_le(applied.caller.call);
-    if layout >= Layout::Fourth {
-        out.put_u64_le(applied.stamp.time_millis);
-        out.put_u64_le(applied.stamp.seed);
-        out.put_u8(applied.skipped.into());
-    }
+    out.put_u64_le(applied.stamp.time_millis);
+    out.put_u64_le(applied.stamp.seed);
+    out.put_u8(applied.skipped.into());
     put_bytes(out, &applied.command);
 }
 
@@ -349,7 +322,7 @@ impl<'a, I: Iterator<Item = Record<'a>>> Chunks<'a, I> {
             }
         };
         let mut chunk = Vec::with_capacity((first.len() + 1).max(if kind > Kind::Alarms { 4096 } else { 0 }));
-        chunk.put_u8(self.layout.byte_of(kind));
+        chunk.put_u8(kind.byte());
         chunk.put_slice(&first);
         let mut buffer = first;
         while let Some(record) = self.records.next() {

@@ -153,7 +153,7 @@ impl Default for View {
             compacted: NEVER_COMPACTED,
             summary: None,
             size: Size::default(),
-            level: Level::FIRST,
+            level: Level::OLDEST,
         }
     }
 }
@@ -169,12 +169,6 @@ impl View {
     #[must_use]
     pub fn compacted_revision(&self) -> Revision {
         Revision(self.compacted.max(0))
-    }
-
-    /// The cluster's feature level.
-    #[must_use]
-    pub const fn level(&self) -> Level {
-        self.level
     }
 
     /// How many keys live.

@@ -1,7 +1,6 @@
 use bytes::Bytes;
 
 use crate::app_log::{COMMAND_BYTES, Position};
-use crate::level::Level;
 use crate::mvcc::{
     AppBatch, AppCommand, Command, KeySpace, KvOp, KvRefusal, OpAnswer, SaveApp, SaveBegin, SavePiece,
     SaveStep, SetAppLimit, SkipApp,
@@ -92,8 +91,8 @@ fn a_batch_is_accepted_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_stored_batch_decodes_and_needs_level_three() {
+fn a_stored_batch_decodes() {
     let stored = Command::from_bytes(b"\x8a\x01\x0a\x0a\x03\x0a\x01a\x0a\x03\x0a\x01b").unwrap();
-    assert_eq!((stored.needs(), stored.grows()), (Level::THIRD, true));
+    assert!(stored.grows());
     assert_eq!(stored, batch(&["a", "b"]));
 }

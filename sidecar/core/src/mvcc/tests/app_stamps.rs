@@ -4,14 +4,11 @@ use bytes::Bytes;
 
 use super::build::hex_records;
 use crate::app_log::{Hold, ReserveUse, Stamp};
-use crate::level::Level;
 use crate::mvcc::{
     AlarmKind, AppCommand, Command, KeySpace, KvOp, KvRefusal, SetAlarm, SetAppLimit, SkipApp,
 };
-use crate::roster::Route;
-use crate::snapshot::SavedState;
 use crate::state_machine::StateMachine;
-use crate::types::{ClusterId, Index, Term};
+use crate::types::{Index, Term};
 
 fn plain(command: &'static str) -> AppCommand {
     AppCommand { command: command.into(), member: 5, call: 6, ..AppCommand::default() }
@@ -62,8 +59,8 @@ fn the_stored_entries_and_snapshot_of_format_three_open() {
     assert_eq!(stored, entries().map(|entry| entry.encode_to_bytes()));
     let (replayed, restored) = (replay(&stored), restore(&snapshot).unwrap());
     assert_eq!(KeySpace::digest(&replayed.view()), KeySpace::digest(&restored.view()));
+    assert_eq!(chunks(&replayed), chunks(&restored));
     for mut space in [replayed, restored] {
-        assert_eq!(chunks(&space), snapshot);
         let log = space.view().app_log().clone();
         let commands: Vec<_> = log.after(0).map(|applied| (applied.stamp, applied.skipped)).collect();
         let stamp = |time_millis, seed| Stamp { time_millis, seed };
@@ -91,32 +88,6 @@ fn each_entry_changes_the_digest() {
     let (stored, _) = fixture();
     let digests = (0..=stored.len()).map(|count| KeySpace::digest(&replay(&stored[..count]).view()));
     assert_eq!(digests.collect::<std::collections::BTreeSet<_>>().len(), stored.len() + 1);
-}
-
-#[test]
-fn level_one_has_neither_the_new_fields_nor_the_new_layout() {
-    let needs = entries().map(|entry| entry.needs().0);
-    assert_eq!(needs, [1, 1, 2, 2, 2, 2, 2]);
-    for command in [
-        AppCommand { time_millis: 1, ..plain("a") },
-        AppCommand { seed: 1, ..plain("a") },
-        AppCommand { reserve: ReserveUse::FirstHalf.into(), ..plain("a") },
-    ] {
-        assert_eq!(entry(command).needs(), Level::SECOND);
-    }
-    let (stored, _) = fixture();
-    assert_eq!(chunks(&replay(&stored[..2]))[0][..2], [1, 1], "a header with format 1");
-}
-
-#[test]
-fn a_cluster_restored_with_timestamps_starts_at_level_two() {
-    let (stored, _) = fixture();
-    let levels = [2, 3].map(|count| {
-        let state = SavedState { view: replay(&stored[..count]).view(), ..SavedState::default() };
-        let header = state.founding_header(ClusterId(1), &Route::default(), &[]);
-        crate::membership::Membership::decode(&header.membership).unwrap().level
-    });
-    assert_eq!(levels, [Level::FIRST, Level::SECOND]);
 }
 
 #[test]

@@ -2,13 +2,8 @@
 
 use super::app_stamps::{chunks, replay, restore};
 use super::build::hex_records;
-use crate::level::Level;
-use crate::membership::Membership;
 use crate::mvcc::SetAppVersion;
-use crate::roster::Route;
-use crate::snapshot::SavedState;
 use crate::state_machine::StateMachine;
-use crate::types::ClusterId;
 
 #[test]
 fn stored_versions_open_and_late_entries_change_nothing() {
@@ -25,9 +20,6 @@ fn stored_versions_open_and_late_entries_change_nothing() {
     for space in [replay(&entries), restore(&snapshot).unwrap()] {
         assert_eq!(chunks(&space), snapshot);
         assert_eq!([0, 1].map(|number| space.view().app_log().versions().at(number)), [1, 3]);
-        let state = SavedState { view: space.view(), ..SavedState::default() };
-        let header = state.founding_header(ClusterId(1), &Route::default(), &[]);
-        assert_eq!(Membership::decode(&header.membership).unwrap().level, Level::THIRD);
     }
     for at in 0..snapshot.len() {
         assert!(restore(&[&snapshot[..at], &snapshot[at + 1..]].concat()).is_none(), "without chunk {at}");

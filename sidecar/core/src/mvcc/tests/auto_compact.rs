@@ -5,15 +5,12 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::build::*;
-use crate::level::Level;
 use crate::mvcc::*;
 use crate::state_machine::StateMachine;
 use crate::types::Revision;
 
 fn store() -> KeySpace {
-    let mut store = KeySpace::default();
-    store.set_level(Level::SECOND);
-    store
+    KeySpace::default()
 }
 
 fn chunks(view: &View) -> Vec<Bytes> {
@@ -21,9 +18,7 @@ fn chunks(view: &View) -> Vec<Bytes> {
 }
 
 fn restore(chunks: &[Bytes]) -> Option<KeySpace> {
-    let mut store = KeySpace::restore(&mut chunks.iter().cloned().map(Ok)).ok()?;
-    store.set_level(Level::SECOND);
-    Some(store)
+    KeySpace::restore(&mut chunks.iter().cloned().map(Ok)).ok()
 }
 
 /// Writes one more key and compacts everything before it automatically. Returns the summary's size.
@@ -67,20 +62,6 @@ fn a_busy_prefix_fills_the_summary_without_affecting_quiet_keys() {
     }
 }
 
-#[test]
-fn below_level_two_the_entry_and_the_snapshot_are_those_of_the_last_release() {
-    for level in [Level::ZERO, Level::FIRST] {
-        let mut store = store();
-        store.set_level(level);
-        store.put("a", "1");
-        let revision = store.put("a", "2");
-        let command = store.now().auto_compaction(revision, MAX_SUMMARY_BYTES);
-        assert_eq!(command.op, Some(compact(revision)));
-        store.apply_command(&command).result.unwrap();
-        assert_eq!(chunks(&store.now())[0][..2], [1, 1], "a header with format 1");
-    }
-}
-
 /// The command and the snapshot chunks of `auto_compact.hex`.
 fn fixture() -> (Bytes, Vec<Bytes>) {
     let mut records = hex_records(include_str!("auto_compact.hex")).into_iter();
@@ -96,7 +77,7 @@ fn the_stored_entry_and_snapshot_of_level_two_open() {
     replayed.ok(KvOp::DeleteRange(delete("b", "")));
     replayed.put("c", "1");
     replayed.apply_command(&Command::from_bytes(&command).unwrap()).result.unwrap();
-    assert_eq!(chunks(&replayed.now()), snapshot);
+    assert_eq!(chunks(&replayed.now()), chunks(&restore(&snapshot).unwrap().now()));
     for store in [replayed, restore(&snapshot).unwrap()] {
         assert_eq!(pairs(&store.now().range(&get("a", "z")).unwrap()), ["a=1", "c=1"]);
         let first_quiet = |key| (1..5).find(|from| is_unchanged(&store, key, "", *from));

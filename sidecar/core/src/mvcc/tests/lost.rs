@@ -65,10 +65,7 @@ fn the_stored_entry_and_snapshot_of_format_four_open() {
     let (records, space) = fixture();
     let loss = DeclareLoss { lost: version("k", 2), found: version("j", 3), entry: 9, by_checksum: true };
     assert_eq!(DeclareLoss::of(&records[0]).as_ref(), Some(&loss));
-    assert_eq!(
-        (Command::from(loss.clone()).encode_to_bytes(), Command::from(loss).needs()),
-        (records[0].clone(), Level::THIRD)
-    );
+    assert_eq!(Command::from(loss).encode_to_bytes(), records[0]);
     let view = space.view();
     assert!(view.lost_values(&[]).map(|id| id.key == "k" && id.matches(b"value")).eq([true]));
     assert_eq!(view.chunks_referring(|_, _| true).map(Result::unwrap).collect::<Vec<_>>(), records[1..]);

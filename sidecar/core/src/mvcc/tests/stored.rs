@@ -87,12 +87,12 @@ fn disk() -> (Arc<Contents>, Values) {
     (contents.clone(), Values { files, store: Some(Arc::new(Store { contents, file })) })
 }
 
-fn restore(chunks: impl Iterator<Item = Bytes>, level: Level, values: &Values) -> KeySpace {
-    KeySpace::restore_with(&mut chunks.map(Ok), level, values.clone()).unwrap()
+fn restore(chunks: impl Iterator<Item = Bytes>, values: &Values) -> KeySpace {
+    KeySpace::restore_with(&mut chunks.map(Ok), Level::OLDEST, values.clone()).unwrap()
 }
 
-fn empty(level: Level, values: &Values) -> KeySpace {
-    restore(KeySpace::snapshot_chunks(&View::default()), level, values)
+fn empty(values: &Values) -> KeySpace {
+    restore(KeySpace::snapshot_chunks(&View::default()), values)
 }
 
 fn is_all_stored(view: &View) -> bool {
@@ -103,7 +103,7 @@ fn is_all_stored(view: &View) -> bool {
 #[test]
 fn versions_share_reads_and_a_damaged_value_is_read_again() {
     let (contents, values) = disk();
-    let mut keyspace = empty(Level::SECOND, &values);
+    let mut keyspace = empty(&values);
     let written: Vec<_> = (0..200).map(|number| format!("{number:1000}")).collect();
     for value in &written {
         apply(&mut keyspace, &Command::new(KvOp::Put(put(value.trim(), value))));
@@ -119,15 +119,10 @@ proptest! {
     #[test]
     fn stored_values_change_no_response_digest_or_size(
         commands in prop::collection::vec((command(), prop::bool::weighted(0.2)), 1..40),
-        raised_at in 0..20_usize,
     ) {
         let (contents, values) = disk();
-        let (mut stored, mut plain, mut model) = (empty(Level::FIRST, &values), KeySpace::default(), Model::default());
-        for (number, (command, is_full)) in commands.iter().enumerate() {
-            if number == raised_at {
-                prop_assert!(contents.bytes.lock().unwrap().is_empty(), "nothing is stored at level 1");
-                stored.set_level(Level::SECOND);
-            }
+        let (mut stored, mut plain, mut model) = (empty(&values), KeySpace::default(), Model::default());
+        for (command, is_full) in &commands {
             contents.is_full.store(*is_full, Ordering::Relaxed);
             prop_assert_eq!(apply(&mut stored, command), model.apply(command));
             apply(&mut plain, command);
@@ -145,7 +140,7 @@ proptest! {
         prop_assert_eq!(expanded, expected);
 
         contents.is_full.store(false, Ordering::Relaxed);
-        let restored = restore(referring.into_iter(), Level::SECOND, &values).view();
+        let restored = restore(referring.into_iter(), &values).view();
         prop_assert_eq!(KeySpace::digest(&restored), digest);
         prop_assert!(is_all_stored(&restored));
         check(&restored, &model);
@@ -154,7 +149,7 @@ proptest! {
     #[test]
     fn a_peer_finds_every_version_that_is_not_compacted(commands in prop::collection::vec(command(), 1..60)) {
         let (_, values) = disk();
-        let (mut stored, mut plain) = (empty(Level::SECOND, &values), KeySpace::default());
+        let (mut stored, mut plain) = (empty(&values), KeySpace::default());
         let mut written: Vec<ValueId> = Vec::new();
         for command in &commands {
             apply(&mut stored, command);
@@ -175,26 +170,30 @@ proptest! {
     }
 
     #[test]
-    fn all_values_move_to_the_file_once_the_level_rises(commands in prop::collection::vec(command(), 1..60)) {
-        let (_, values) = disk();
-        let mut space = empty(Level::FIRST, &values);
-        for command in &commands {
+    fn all_values_move_to_the_file_once_the_disk_has_room(commands in prop::collection::vec(command(), 1..60)) {
+        let (contents, values) = disk();
+        let mut space = empty(&values);
+        contents.is_full.store(true, Ordering::Relaxed);
+        // An alarm would refuse the put that finds the room.
+        for command in commands.iter().filter(|command| !matches!(command.op, Some(KvOp::SetAlarm(_)))) {
             apply(&mut space, command);
         }
+        contents.is_full.store(false, Ordering::Relaxed);
+        let was_full = space.view();
+        space.put("room", &"v".repeat(100));
         let before = space.view();
-        space.set_level(Level::SECOND);
         while space.sweep(1) {}
         prop_assert!(is_all_stored(&space.view()));
         prop_assert_eq!(KeySpace::digest(&space.view()), KeySpace::digest(&before));
         prop_assert_eq!(space.view().size_bytes(), before.size_bytes());
-        prop_assert_eq!(before.stored_values().count(), 0, "a view never changes");
+        prop_assert_eq!(was_full.stored_values().count(), 0, "a view never changes");
     }
 }
 
 #[test]
 fn a_peer_finds_a_value_that_its_own_transaction_deleted() {
     let (_, values) = disk();
-    let mut space = empty(Level::SECOND, &values);
+    let mut space = empty(&values);
     let delete = DeleteRange { range: KeyRange { key: "a".into(), end: "\0".into() }, prev_kv: false };
     let success =
         [TxnOp::Put(put("b", "value")), TxnOp::DeleteRange(delete)].map(|op| TxnOperation { op: Some(op) });
@@ -206,7 +205,7 @@ fn a_peer_finds_a_value_that_its_own_transaction_deleted() {
 #[test]
 fn values_that_a_full_disk_left_in_memory_move_after_the_next_write() {
     let (contents, values) = disk();
-    let mut space = empty(Level::SECOND, &values);
+    let mut space = empty(&values);
     for (key, is_full, stored_bytes) in [("a", true, 0), ("b", false, 10)] {
         contents.is_full.store(is_full, Ordering::Relaxed);
         apply(&mut space, &Command::new(KvOp::Put(put(key, "value"))));
@@ -218,7 +217,7 @@ fn values_that_a_full_disk_left_in_memory_move_after_the_next_write() {
 #[test]
 fn only_an_answer_with_values_waits_for_the_disk() {
     let (contents, values) = disk();
-    let mut space = empty(Level::SECOND, &values);
+    let mut space = empty(&values);
     apply(&mut space, &Command::new(KvOp::Put(put("a", "value"))));
     let answer = |keys_only| {
         let range = crate::mvcc::Range { keys_only, ..get("a", "b") };
@@ -233,7 +232,7 @@ fn only_an_answer_with_values_waits_for_the_disk() {
 #[test]
 fn a_snapshot_that_refers_to_an_unlisted_file_is_refused() {
     let (_, values) = disk();
-    let mut space = empty(Level::SECOND, &values);
+    let mut space = empty(&values);
     apply(&mut space, &Command::new(KvOp::Put(put("a", "value"))));
     let view = space.view();
     assert!(

@@ -252,14 +252,12 @@ fn lists_longer_than_the_limit_are_refused_and_nesting_shares_it() {
 }
 
 #[test]
-fn a_transaction_over_the_default_limit_is_applied_and_needs_level_two() {
-    use crate::level::Level;
+fn a_transaction_over_the_default_limit_is_applied() {
     use crate::mvcc::{KeySpace, validate_within};
     let puts = |count: usize| {
         let puts = (0..count).map(|number| TxnOp::Put(put(&number.to_string(), "v"))).collect();
         Command::new(KvOp::Txn(txn(vec![], puts, vec![])))
     };
-    assert_eq!((puts(128).needs(), puts(129).needs()), (Level::ZERO, Level::SECOND));
     assert_eq!(validate_within(&puts(200), 200), Ok(()));
     assert_eq!(validate_within(&puts(201), 200), Err(KvRefusal::TooManyOps));
     assert!(KeySpace::default().apply_command(&puts(201)).result.is_ok());

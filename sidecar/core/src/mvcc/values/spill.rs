@@ -1,12 +1,9 @@
 //! Decides which values go to a file, and moves those that are in memory although they belong in one.
 //!
-//! Such values were written below feature level 2, or while the disk was full. They are moved in short steps, like the sweep after a compaction.
+//! Such values were written while the disk was full. They are moved in short steps, like the sweep after a compaction.
 
 use std::sync::Arc;
 
-use outrigger_mutants::mutant;
-
-use crate::level::Level;
 use crate::mvcc::state::row::Row;
 use crate::mvcc::state::scan::Scan;
 use crate::mvcc::state::view::View;
@@ -19,28 +16,20 @@ const BYTES_PER_ROW: usize = 1 << 10;
 #[derive(Debug, Default)]
 pub(in crate::mvcc) struct Spill {
     store: Option<Arc<dyn ValueStore>>,
-    is_enabled: bool,
     /// The last append failed.
     is_disk_full: bool,
     next: Option<Scan>,
 }
 
 impl Spill {
-    /// For an empty keyspace at this feature level.
-    pub(in crate::mvcc) fn new(store: Option<Arc<dyn ValueStore>>, level: Level) -> Self {
-        Self { store, is_enabled: is_enabled_at(level), is_disk_full: false, next: None }
-    }
-
-    pub(in crate::mvcc) fn set_level(&mut self, level: Level) {
-        if !self.is_enabled && is_enabled_at(level) {
-            self.is_enabled = true;
-            self.next = self.store.as_ref().map(|_| Scan::default());
-        }
+    /// For an empty keyspace.
+    pub(in crate::mvcc) fn new(store: Option<Arc<dyn ValueStore>>) -> Self {
+        Self { store, is_disk_full: false, next: None }
     }
 
     /// Stores the value, unless it stays in memory.
     pub(in crate::mvcc) fn place(&mut self, value: &[u8]) -> Option<Place> {
-        let store = self.store.as_ref().filter(|_| self.is_enabled)?;
+        let store = self.store.as_ref()?;
         if value.len() <= store.max_inline_bytes() {
             return None;
         }
@@ -76,9 +65,4 @@ impl Spill {
             }
         }
     }
-}
-
-/// A release that only understands level 1 must find its volume as it left it.
-fn is_enabled_at(level: Level) -> bool {
-    level >= Level::SECOND || mutant!(ValuesStoredBelowLevel)
 }

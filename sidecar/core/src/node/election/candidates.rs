@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 
-use outrigger_mutants::mutant;
 use raft::StateRole;
 use raft::eraftpb::Message;
 
@@ -19,7 +18,7 @@ use crate::wire::{ArbiterWire, MembershipOp};
 const RANK_TICKS: usize = 2;
 
 impl Node {
-    /// Whether a member is an arbiter. It says so to all others at each election timeout, and from feature level 4 on the log has it too.
+    /// Whether a member is an arbiter. It says so to all others at each election timeout, and the log has it too.
     pub(in crate::node) fn is_arbiter(&self, id: MemberId) -> bool {
         self.report_of(id).arbiter || (id != self.config.own.id && self.membership().arbiters.contains(&id))
     }
@@ -28,8 +27,7 @@ impl Node {
     pub(in crate::node) fn record_arbiter(&mut self, id: MemberId, is_arbiter: bool) {
         let membership = self.membership();
         let is_news = membership.routes.contains_key(&id) && membership.arbiters.contains(&id) != is_arbiter;
-        let is_allowed = membership.level >= Level::FOURTH || mutant!(ArbiterRecordedBelowLevel);
-        if is_news && is_allowed && self.is_leader() {
+        if is_news && membership.level >= Level::OLDEST && self.is_leader() {
             self.propose_own(MembershipOp::Arbiter(ArbiterWire { id: id.0, is_arbiter }));
         }
     }

@@ -97,7 +97,7 @@ impl Node {
         let Some(leader) = self.leader() else { return };
         if let Some((number, requests)) = self.lease_calls.issue(self.elections.now()) {
             if self.is_leader() {
-                self.lessor.asked(Asked { from: leader, number, requests, reports_queue: true });
+                self.lessor.asked(Asked { from: leader, number, requests });
             } else {
                 let requests = requests.iter().map(LeaseRequestWire::from).collect();
                 let batch = LeaseRequestsWire { batch: number, requests, reports_queue: true };
@@ -139,10 +139,10 @@ impl Node {
 
     /// A follower's batch. Whoever does not lead says so, so that the follower asks the next leader at once.
     pub(in crate::node) fn leases_asked(&mut self, from: MemberId, asked: LeaseRequestsWire) {
-        let LeaseRequestsWire { batch, requests, reports_queue } = asked;
+        let LeaseRequestsWire { batch, requests, reports_queue: _ } = asked;
         if self.is_leader() && requests.len() <= MAX_BATCH {
             let requests = requests.iter().map(LeaseRequest::from).collect();
-            self.lessor.asked(Asked { from, number: batch, requests, reports_queue });
+            self.lessor.asked(Asked { from, number: batch, requests });
         } else {
             let refusal = Some(wire::refusal_to_wire(&Refusal::LeaderChanged));
             self.send(from, PeerOp::Lifetimes(LifetimesWire { batch, lifetimes: Vec::new(), refusal }));

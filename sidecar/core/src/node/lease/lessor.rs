@@ -56,8 +56,6 @@ pub(in crate::node) struct Asked {
     pub(in crate::node) from: MemberId,
     pub(in crate::node) number: u64,
     pub(in crate::node) requests: Vec<LeaseRequest>,
-    /// Whether the member reports its queued keepalives and understands [`LeaseState::Expiring`]. Releases up to 0.2.0 do neither.
-    pub(in crate::node) reports_queue: bool,
 }
 
 #[derive(Debug)]
@@ -66,18 +64,11 @@ struct Batch {
     /// The leases whose keepalives are queued behind it at the member.
     queued: BTreeSet<LeaseId>,
     read: Read,
-    /// The ticks since it arrived. The first one may be a fraction of a tick.
-    waited: u64,
 }
 
 impl Batch {
     fn renewals(&self) -> impl Iterator<Item = LeaseId> {
         self.asked.requests.iter().filter(|request| request.renews).map(|request| request.id)
-    }
-
-    /// Whether keepalives that the leader does not know of may be queued behind it.
-    fn hides_keepalives(&self) -> bool {
-        self.waited > 1 && (!self.asked.reports_queue || mutant!(SlowRenewalsStretchLeases))
     }
 }
 
@@ -157,12 +148,11 @@ impl Lessor {
     }
 
     pub(in crate::node) fn tick(&mut self) {
-        self.batches.iter_mut().for_each(|batch| batch.waited += 1);
         let State::Counting { countdown, .. } = &mut self.state else { return };
         if mutant!(StuckRenewalsIgnored) {
             return countdown.tick();
         }
-        if !self.batches.iter().any(Batch::hides_keepalives) {
+        if !mutant!(SlowRenewalsStretchLeases) || self.batches.is_empty() {
             countdown.tick();
         }
         for batch in &self.batches {
@@ -192,7 +182,7 @@ impl Lessor {
             return;
         }
         self.batches.retain(|held| held.asked.from != asked.from);
-        let batch = Batch { asked, queued: BTreeSet::new(), read: Read::Wanted, waited: 0 };
+        let batch = Batch { asked, queued: BTreeSet::new(), read: Read::Wanted };
         if let State::Counting { countdown, .. } = &mut self.state
             && !mutant!(StuckRenewalsIgnored)
         {
@@ -242,10 +232,7 @@ impl Lessor {
         let State::Counting { countdown, .. } = &mut self.state else { return Vec::new() };
         let is_expiring = |countdown: &Countdown, id| countdown.is_expiring(id) && !mutant!(KeptWhileItEnds);
         let is_ready = |batch: &Batch| match batch.read {
-            Read::Confirmed(index) => {
-                index <= applied
-                    && (batch.asked.reports_queue || !batch.renewals().any(|id| is_expiring(countdown, id)))
-            }
+            Read::Confirmed(index) => index <= applied,
             Read::Wanted | Read::UnderWay => mutant!(KeptUnproved),
         };
         let ready = self.batches.extract_if(.., |batch| is_ready(batch)).collect::<Vec<_>>();

@@ -74,8 +74,6 @@ impl From<ReportWire> for Report {
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     boot: Option<Boot>,
-    /// The nonce of the last handshake, if it had no boot count: the peer runs a level 0 release.
-    level_zero_nonce: Option<u64>,
     /// The number of the newest forward that this boot sent.
     newest_forward: u64,
     /// The tick at which the peer was last heard.
@@ -141,17 +139,6 @@ impl Peers {
         }
         (peer.boot, peer.newest_forward) = (Some(boot), 0);
         has_restarted
-    }
-
-    /// Records whether a handshake came from a level 0 release, whose handshakes have no boot count.
-    pub(in crate::node) fn note_release(&mut self, id: MemberId, handshake: Boot) {
-        self.known.entry(id).or_default().level_zero_nonce =
-            (handshake.count == 0).then_some(handshake.nonce);
-    }
-
-    /// The nonce of the peer's last handshake, if it came from a level 0 release.
-    pub(in crate::node) fn level_zero_nonce(&self, id: MemberId) -> Option<u64> {
-        self.known.get(&id)?.level_zero_nonce
     }
 
     /// Compares the boot of a message with the one that made the peer's last handshake.

@@ -57,9 +57,6 @@ impl Node {
         match standing {
             BootStanding::Current => {}
             BootStanding::Older => return self.tell_outdated(from),
-            BootStanding::Unmet if self.completes_handshake(from, envelope.from) => {
-                self.meet(from, envelope.from)
-            }
             BootStanding::Unmet => return self.peers.refused_message(),
         }
         let addressee = Addressee::of(envelope.to_nonce, self.config.nonce);

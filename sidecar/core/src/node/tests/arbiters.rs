@@ -76,11 +76,9 @@ fn an_arbiter_soon_repeats_an_offer_that_was_lost() {
 }
 
 #[test]
-fn from_level_four_the_log_records_an_arbiter_until_it_runs_as_another_member() {
-    for (level, arbiter, recorded) in
-        [(Level::THIRD, 3, &[][..]), (Level::FOURTH, 3, &[3]), (Level::FOURTH, 1, &[1])]
-    {
-        let mut cluster = Cluster::formed_at(level, &["a", "b", "c"]);
+fn the_log_records_an_arbiter_until_it_runs_as_another_member() {
+    for (arbiter, recorded) in [(3, &[3][..]), (1, &[1])] {
+        let mut cluster = Cluster::formed(&["a", "b", "c"]);
         for (is_arbiter, expected) in [(true, recorded), (false, &[])] {
             cluster.members.get_mut(&MemberId(arbiter)).unwrap().node.config.is_arbiter = is_arbiter;
             leaders(&mut cluster);

@@ -22,7 +22,7 @@ fn with_learners(voter_count: usize, learner_count: u64) -> Cluster {
     roster.extend(learners.clone().map(|id| RosterEntry::learner(name(id))));
     cluster.admin(1, AdminRequest::Admit { cluster: CLUSTER, expected: None, roster }).unwrap();
     for id in learners.clone() {
-        let own = Route { level: Level::FIRST, ..route(id, &name(id)) };
+        let own = route(id, &name(id));
         cluster.members.insert(own.id, Member::boot(own.clone(), Disk::default()));
         cluster.admin(1, AdminRequest::Join { cluster: CLUSTER, route: own, abandoned: Vec::new() }).unwrap();
     }

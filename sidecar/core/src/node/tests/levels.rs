@@ -1,8 +1,8 @@
-//! A roll from one feature level to the next.
+//! A roll from one feature level to the next, and the rise of a cluster that is below the oldest level.
 
 use super::*;
 
-const HIGHER: Level = Level(2);
+const HIGHER: Level = Level(Level::OLDEST.0 + 1);
 
 /// Ends the member's process and starts one of another version on its disk.
 fn restart(cluster: &mut Cluster, id: u64, level: Level) -> Result<(), Fatal> {
@@ -24,18 +24,18 @@ fn the_level_rises_when_the_last_member_is_replaced_and_the_older_version_no_lon
     for id in [3, 2] {
         restart(&mut cluster, id, HIGHER).unwrap();
         (0..300).for_each(|_| cluster.tick());
-        assert_eq!(levels(&cluster), [Level::FIRST; 3], "a still has the older version");
+        assert_eq!(levels(&cluster), [Level::OLDEST; 3], "a still has the older version");
     }
     // Until the level rises, the older version can be put back.
-    restart(&mut cluster, 3, Level::FIRST).unwrap();
+    restart(&mut cluster, 3, Level::OLDEST).unwrap();
     (0..50).for_each(|_| cluster.tick());
     for id in [3, 1] {
         restart(&mut cluster, id, HIGHER).unwrap();
     }
     cluster.until("a higher level", |cluster| levels(cluster) == [HIGHER; 3]);
     cluster.put(2, "more").unwrap();
-    let refused = restart(&mut cluster, 3, Level::FIRST);
-    assert!(matches!(refused, Err(Fatal::LevelTooHigh { level: HIGHER, understood: Level::FIRST, .. })));
+    let refused = restart(&mut cluster, 3, Level::OLDEST);
+    assert!(matches!(refused, Err(Fatal::LevelTooHigh { level: HIGHER, understood: Level::OLDEST, .. })));
     restart(&mut cluster, 3, HIGHER).unwrap();
     cluster.until("the same journal", |cluster| cluster.journal(3) == cluster.journal(1));
 }
@@ -46,61 +46,65 @@ fn a_rolled_back_leader_does_not_raise_the_level_to_the_one_that_it_announced_be
     let announced = |cluster: &Cluster| cluster.members[&MemberId(1)].node.status().members[0].route.level;
     restart(&mut cluster, 1, HIGHER).unwrap();
     cluster.until("the upgrade is announced", |cluster| announced(cluster) == HIGHER);
-    restart(&mut cluster, 1, Level::FIRST).unwrap();
+    restart(&mut cluster, 1, Level::OLDEST).unwrap();
     cluster.members.get_mut(&MemberId(1)).unwrap().node.config.raise_level_after_ticks = 0;
-    cluster.until("the rollback is announced", |cluster| announced(cluster) == Level::FIRST);
+    cluster.until("the rollback is announced", |cluster| announced(cluster) == Level::OLDEST);
     cluster.put(1, "more").unwrap();
-    assert_eq!(levels(&cluster), [Level::FIRST]);
+    assert_eq!(levels(&cluster), [Level::OLDEST]);
 }
 
-/// Gives member 1 a handshake without a boot count from member 3, as a level 0 release sends it.
-fn handshake_of_level_zero(cluster: &mut Cluster, nonce: u64) {
-    let route = Route { level: Level::ZERO, ..route(3, "c") };
-    cluster.event(MemberId(1), Event::Handshake { route, boot: Boot { count: 0, nonce } });
+/// A cluster whose log leaves it at this level, as an older version has formed it. Member 1 leads.
+///
+/// Its leader does not raise the level as long as the members get no ticks.
+fn formed_at(level: Level) -> Cluster {
+    let mut cluster = Cluster::bootstrapped(&["a", "b", "c"]);
+    let leader = &mut cluster.members.get_mut(&MemberId(1)).unwrap().node;
+    leader.propose_own(wire::MembershipOp::Form(wire::FormWire { level: level.0 }));
+    // Any event makes the member flush.
+    cluster.event(MemberId(1), Event::RoundTrip(std::time::Duration::ZERO));
+    cluster.settle();
+    assert_eq!(levels(&cluster), [level; 3]);
+    cluster
 }
 
 #[test]
-fn a_handshake_without_a_boot_count_is_completed_only_at_level_zero_and_by_its_own_process() {
-    for (level, nonce, is_accepted) in
-        [(Level::ZERO, 77, true), (Level::ZERO, 78, false), (Level::FIRST, 77, false)]
-    {
-        let mut cluster = Cluster::formed_at(level, &["a", "b", "c"]);
-        handshake_of_level_zero(&mut cluster, 77);
-        let boot = Boot { count: 5, nonce };
-        let envelope = Envelope { from: boot, ..forged_envelope(&cluster, 3, 1) };
-        let bytes = wire::encode_core(&envelope, PeerOp::Report(wire::ReportWire::default()));
-        cluster.event(MemberId(1), Event::Peer { from: MemberId(3), bytes });
-        let known = cluster.members[&MemberId(1)].node.peers.newest_boot(MemberId(3));
-        assert_eq!(known == Some(boot), is_accepted, "level {level}, nonce {nonce}");
+fn no_client_is_served_below_the_oldest_level() {
+    let mut cluster = formed_at(Level::THIRD);
+    let refusal = Refusal::BelowOldestLevel { level: Level::THIRD };
+    // Without a quorum, the level cannot rise.
+    cluster.isolate(2);
+    assert_eq!(cluster.put(2, "too early"), Err(refusal.clone()));
+    assert_eq!(cluster.read(2), Err(refusal.clone()));
+    assert_eq!(cluster.members[&MemberId(2)].node.status().unserved(), Some(refusal));
+}
+
+#[test]
+fn a_leader_raises_a_lower_level_without_the_delay_and_without_an_absent_member() {
+    for level in [Level::ZERO, Level::THIRD] {
+        let mut cluster = formed_at(level);
+        cluster.isolate(3);
+        for id in [1, 2] {
+            restart(&mut cluster, id, Level::OLDEST).unwrap();
+            cluster.members.get_mut(&MemberId(id)).unwrap().node.config.raise_level_after_ticks =
+                u64::MAX / 2;
+        }
+        cluster.until("the oldest level", |cluster| levels(cluster) == [Level::OLDEST, Level::OLDEST, level]);
+        cluster.put(2, "served").unwrap();
+        cluster.cut.clear();
+        cluster.until("the same journal", |cluster| cluster.journal(3) == cluster.journal(2));
+        assert_eq!(levels(&cluster), [Level::OLDEST; 3]);
     }
 }
 
 #[test]
-fn the_leader_announces_a_rollback_to_level_zero() {
-    let mut cluster = Cluster::formed_at(Level::ZERO, &["a", "b", "c"]);
-    let level_of_c = |cluster: &Cluster| cluster.members[&MemberId(2)].node.status().members[2].route.level;
-    restart(&mut cluster, 3, Level::FIRST).unwrap();
-    cluster.until("the upgrade is announced", |cluster| level_of_c(cluster) == Level::FIRST);
-    cluster.isolate(3);
-    handshake_of_level_zero(&mut cluster, 77);
-    cluster.until("the rollback is announced", |cluster| level_of_c(cluster) == Level::ZERO);
-}
-
-#[test]
-fn level_zero_rises_after_the_leader_has_lost_the_announced_levels() {
-    let mut cluster = Cluster::formed_at(Level::ZERO, &["a", "b", "c"]);
-    for id in 1..=3 {
-        restart(&mut cluster, id, Level::FIRST).unwrap();
+fn a_follower_takes_over_from_a_leader_that_leaves_the_level_too_low() {
+    let mut cluster = formed_at(Level::THIRD);
+    // The leader gets no ticks, so it proposes no rise. The follower does not campaign within one election timeout.
+    for _ in 0..10 {
+        assert_eq!(cluster.leader(), Some(MemberId(1)));
+        cluster.members.get_mut(&MemberId(3)).unwrap().node.raw.raft.election_elapsed = 0;
+        cluster.event(MemberId(3), Event::Tick);
+        cluster.settle();
     }
-    let knows_all =
-        |member: &Member| member.node.status().members.iter().all(|one| one.route.level == Level::FIRST);
-    cluster.until("all levels are announced", |cluster| cluster.members.values().all(knows_all));
-    assert_eq!(levels(&cluster), [Level::ZERO; 3]);
-
-    let leader = cluster.leader().unwrap();
-    let members = &mut cluster.members.get_mut(&leader).unwrap().node.members;
-    let mut stripped = members.membership().clone();
-    stripped.routes.values_mut().for_each(|route| route.level = Level::ZERO);
-    members.install(stripped, members.conf_state().clone());
-    cluster.until("level 1", |cluster| levels(cluster) == [Level::FIRST; 3]);
+    assert_eq!((cluster.leader(), levels(&cluster)), (Some(MemberId(3)), vec![Level::OLDEST; 3]));
 }

@@ -20,7 +20,7 @@ impl Cluster {
 
 #[test]
 fn a_decision_is_committed_although_every_backlog_is_full() {
-    let mut cluster = Cluster::formed_at(Level::THIRD, &["a", "b", "c"]);
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
     let [index, ..] = [1, 2, 3].map(|id| cluster.block(id));
     for _ in 0..5 {
         cluster.start_put(1, &"x".repeat(100));
@@ -43,7 +43,7 @@ fn a_decision_is_committed_although_every_backlog_is_full() {
 
 #[test]
 fn a_followers_state_replaces_the_applied_one_and_the_log_term_and_vote_stay() {
-    let mut cluster = Cluster::formed_at(Level::THIRD, &["a", "b", "c"]);
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
     let index = cluster.block(3);
     for _ in 0..6 {
         cluster.put(1, &"x".repeat(100)).unwrap();
@@ -77,7 +77,7 @@ fn a_followers_state_replaces_the_applied_one_and_the_log_term_and_vote_stay() {
 
 #[test]
 fn a_waiting_applier_takes_no_snapshot_that_it_has_already() {
-    let mut cluster = Cluster::formed_at(Level::THIRD, &["a", "b", "c"]);
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
     let want = |cluster: &mut Cluster| {
         cluster.members[&MemberId(1)].node.raw.store().want_snapshot();
         cluster.tick();

@@ -230,7 +230,6 @@ impl Run {
         match step {
             Step::Write { op, is_kept } => self.write(op, is_kept),
             Step::AutoCompact { back, summary_bytes } => {
-                self.store.set_level(Level::SECOND);
                 let command = self.view().auto_compaction(self.view().revision().0 - back, summary_bytes);
                 self.write(command.op.unwrap(), true);
             }

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use outrigger_core::level::Level;
 use outrigger_proto::v1;
 use outrigger_shell::archive::{Link, Tail, TailError, tail};
 use outrigger_text::{LogThrottle, error_chain};
@@ -34,7 +33,6 @@ pub(super) async fn read_log(
     context: &AdminContext,
     request: Request<v1::ReadLogRequest>,
 ) -> Result<v1::ReadLogResponse, Status> {
-    check_level(context)?;
     let (node, source) = (context.node()?, source(context)?);
     let v1::ReadLogRequest { cluster_id, after, is_behind } = *request.get_ref();
     context.check_cluster(cluster_id)?;
@@ -70,7 +68,6 @@ pub(super) async fn read_log(
 }
 
 pub(super) async fn base(context: &AdminContext) -> Result<SnapshotFile, Status> {
-    check_level(context)?;
     let source = source(context)?;
     let state = source.ask(StateQuery::Snapshot).await;
     let (header, view) = state.filter(|(header, _)| header.is_formed()).ok_or_else(stopping)?;
@@ -84,17 +81,6 @@ pub(super) fn report(context: &AdminContext, report: v1::ArchiveStatus) -> Resul
         [&report.problem, &report.restore_problem].map(|text| text.chars().take(MAX_PROBLEM_CHARS).collect());
     source(context)?.report.set(v1::ArchiveStatus { problem, restore_problem, ..report });
     Ok(())
-}
-
-/// Below level 3 the cluster may be rolled back to a version that cannot read an archive.
-fn check_level(context: &AdminContext) -> Result<(), Status> {
-    let level = context.node()?.status().level;
-    if level >= Level::THIRD {
-        return Ok(());
-    }
-    Err(Status::failed_precondition(format!(
-        "continuous backup needs feature level 3, and the cluster is at {level}: upgrade every member, and wait for the level to rise"
-    )))
 }
 
 fn source(context: &AdminContext) -> Result<Arc<ArchiveSource>, Status> {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use outrigger_core::level::Level;
 use outrigger_core::values::ValueId;
 use outrigger_proto::v1::lost_values_response as pb;
 use outrigger_proto::v1::{LostValue, LostValuesRequest, LostValuesResponse};
@@ -23,12 +22,6 @@ pub(super) async fn respond(
     request: LostValuesRequest,
 ) -> Result<LostValuesResponse, Status> {
     if request.confirm {
-        let level = node.status().level;
-        if level < Level::THIRD {
-            return Err(Status::failed_precondition(format!(
-                "a loss needs feature level 3, and the cluster has level {level}: upgrade every member"
-            )));
-        }
         node.repairs().confirm();
     }
     let deadline = Instant::now() + CONFIRM_TIMEOUT;

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_core::app_log::{AppLog, MAX_LIMIT_BYTES, ReserveUse};
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::AppCommand;
 use outrigger_core::types::MemberId;
 use outrigger_shell::app::admission::{ReserveGate, SMALL_COMMAND_BYTES, SMALL_COMMAND_INTERVAL};
@@ -31,7 +30,6 @@ impl Default for Admission {
 pub(super) struct MemberState {
     pub(super) node: Arc<NodeHandle>,
     pub(super) member: MemberId,
-    pub(super) level: Level,
     time_millis: u64,
     uptime: Duration,
     is_connected: bool,
@@ -43,12 +41,7 @@ impl MemberState {
         let status = node.status();
         Ok(Self {
             member: status.member,
-            level: status.level,
-            time_millis: if status.level >= Level::SECOND {
-                context.metrics.cluster_time_millis(&status)
-            } else {
-                0
-            },
+            time_millis: context.metrics.cluster_time_millis(&status),
             uptime: context.admission.started.elapsed(),
             is_connected: context.position.borrow().is_some(),
             node,
@@ -56,14 +49,14 @@ impl MemberState {
     }
 }
 
-/// The entry for a proposal, without its caller. Below feature level 2 it has none of the fields that older members would ignore.
+/// The entry for a proposal, without its caller.
 pub(super) fn admit(
     context: &ConsensusContext,
     state: &MemberState,
     command: Bytes,
     shrinks: bool,
 ) -> Result<AppCommand, Status> {
-    let &MemberState { level, time_millis, uptime, is_connected, .. } = state;
+    let &MemberState { time_millis, uptime, is_connected, .. } = state;
     let log = state.node.app_log().borrow();
     if log.is_blocked(&command, time_millis.max(log.time_millis())) {
         return Err(blocked());
@@ -71,23 +64,16 @@ pub(super) fn admit(
     if !is_connected {
         return Err(no_application());
     }
-    if level < Level::SECOND {
-        // Level 0 never has room, and the node's refusal names the real cause.
-        if !log.has_room(&command, ReserveUse::Nothing) && level > Level::ZERO {
-            return Err(log_full(&log, level));
-        }
-        return Ok(AppCommand { command, ..AppCommand::default() });
-    }
     let gate = &context.admission.gate;
     let reserve = gate.lock().unwrap_or_else(PoisonError::into_inner).admit(uptime, &log, &command, shrinks);
-    let reserve = reserve.ok_or_else(|| log_full(&log, level))?.into();
+    let reserve = reserve.ok_or_else(|| log_full(&log))?.into();
     // 0 stands for no seed.
     let seed = rand::random::<u64>().max(1);
     Ok(AppCommand { command, time_millis, seed, reserve, ..AppCommand::default() })
 }
 
 /// The refusal of a command that the log has no room for, with the ways out.
-pub(super) fn log_full(log: &AppLog, level: Level) -> Status {
+pub(super) fn log_full(log: &AppLog) -> Status {
     let (used, limit) = (log.size_bytes(), log.limit_bytes());
     if limit == 0 {
         return Status::unavailable(
@@ -95,10 +81,7 @@ pub(super) fn log_full(log: &AppLog, level: Level) -> Status {
         );
     }
     let left = limit.saturating_add(log.reserve_bytes()).saturating_sub(used).min(log.reserve_bytes());
-    let shrinking = if level < Level::SECOND {
-        "upgrade every member: from feature level 2 on, a command that shrinks the state is still accepted"
-            .to_owned()
-    } else if log.has_room(&[], ReserveUse::FirstHalf) {
+    let shrinking = if log.has_room(&[], ReserveUse::FirstHalf) {
         format!(
             "shrink the state with a command that is proposed with `shrinks` ({left} bytes are reserved for those); without that option, one command of up \
              to {SMALL_COMMAND_BYTES} bytes is accepted every {} s",
@@ -153,7 +136,7 @@ mod tests {
             let mut space = KeySpace::default();
             let limit = Command::new(KvOp::SetAppLimit(SetAppLimit { bytes }));
             space.apply((Index(1), Term(1)), &limit.encode_to_bytes()).result.unwrap();
-            assert_eq!(log_full(space.view().app_log(), Level::SECOND).message().contains("raise"), advises);
+            assert_eq!(log_full(space.view().app_log()).message().contains("raise"), advises);
         }
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll};
 use futures::{FutureExt as _, StreamExt as _};
-use outrigger_core::level::Level;
 use outrigger_proto::v1::batching_server::Batching;
 use outrigger_proto::{Message as _, v1};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -166,11 +165,11 @@ impl Batches {
         Proposal::admit(&self.context, state, queued)
     }
 
-    /// Packs the proposals into as few log entries as their sizes and the feature level allow.
+    /// Packs the proposals into as few log entries as their sizes allow.
     fn share_entries(&mut self, state: &MemberState, admitted: Vec<Batched>) {
         let mut rest = admitted.into_iter();
         loop {
-            let count = if state.level >= Level::THIRD { fitting(rest.as_slice()) } else { 1 };
+            let count = fitting(rest.as_slice());
             if count > 1 {
                 let (context, node) = (Arc::clone(&self.context), Arc::clone(&state.node));
                 self.shared.push(SharedEntry::new(context, node, rest.by_ref().take(count)));

@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 use outrigger_core::app_log::{self, KeyUse, MAX_KEY_BYTES};
-use outrigger_core::level::Level;
 use outrigger_proto::{Message as _, v1};
 use tonic::Status;
 
@@ -26,16 +25,10 @@ pub(super) enum Decision {
 pub(super) fn decide(
     keys: &Keys,
     table: &app_log::Keys,
-    level: Level,
     first: &v1::SessionCommand,
     offered: usize,
 ) -> Result<Decision, Status> {
     let position = first.bulk_position;
-    if level < Level::FOURTH {
-        return Err(Status::unimplemented(format!(
-            "a key for a bulk call needs feature level 4, and the cluster is at {level}: upgrade every member, and wait for the level to rise"
-        )));
-    }
     if position == 0 || !(1..=MAX_KEY_BYTES).contains(&first.bulk_key.len()) {
         return Err(Status::invalid_argument("a bulk key has 1 to 256 bytes, and positions start at 1"));
     }

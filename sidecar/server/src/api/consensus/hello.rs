@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use outrigger_core::app_log::Position;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::types::{ClusterId, Term};
 use outrigger_proto::v1;
@@ -48,7 +47,7 @@ pub(super) async fn begin(
             "the cluster still records this member as an arbiter: connect again",
         ));
     }
-    if status.level >= Level::THIRD && node.app_log().borrow().is_unused() {
+    if node.app_log().borrow().is_unused() {
         // Always UNAVAILABLE: FAILED_PRECONDITION would make the replica discard its state.
         node.propose(SetAppVersion::initial(hello.version))
             .await

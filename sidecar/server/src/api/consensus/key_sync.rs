@@ -96,8 +96,8 @@ async fn fetch(
     let mut client = peers.admin(status, voter).await?.max_decoding_message_size(MAX_RESPONSE_BYTES);
     match client.remembered_keys(v1::RememberedKeysRequest { cluster_id: status.cluster.0 }).await {
         Ok(response) => Ok(response.into_inner()),
-        // An older release, or authentication without peer TLS. Asking again would not help.
-        Err(refusal) if matches!(refusal.code(), Code::Unimplemented | Code::PermissionDenied) => {
+        // Authentication without peer TLS. Asking again would not help.
+        Err(refusal) if refusal.code() == Code::PermissionDenied => {
             tracing::warn!(%voter, error = refusal.message(), "a voter does not share its idempotency keys");
             Ok(v1::RememberedKeysResponse::default())
         }

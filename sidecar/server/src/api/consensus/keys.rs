@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::Bytes;
 use outrigger_core::app_log::{self, KeyRecords, KeyResult, KeyResults, KeyUse, MAX_KEY_BYTES, UsedKey};
-use outrigger_core::level::Level;
 use outrigger_core::types::ClusterId;
 use outrigger_proto::v1::session_result::Status;
 use outrigger_proto::{Message as _, v1};
@@ -275,7 +274,6 @@ impl Keys {
         &self,
         command: v1::SessionCommand,
         table: &app_log::Keys,
-        level: Level,
     ) -> Result<Option<Prepared>, tonic::Status> {
         let used = table.get(&command.session);
         // Until the replica has applied the first use, an administrator may still skip it. Another voter may be about to supply its result.
@@ -304,7 +302,7 @@ impl Keys {
                 "this member is fetching the idempotency keys from the other voters: retry, and check that they are up",
             ));
         }
-        let is_recorded = level >= Level::FOURTH && (1..=MAX_KEY_BYTES).contains(&command.session.len());
+        let is_recorded = (1..=MAX_KEY_BYTES).contains(&command.session.len());
         Ok(self.fresh_below(table, command.begun).filter(|_| is_recorded).map(|fresh_below| {
             let key =
                 KeyUse { name: command.session.clone(), digest: command.digest, position: 0, fresh_below };

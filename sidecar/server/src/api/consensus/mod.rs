@@ -140,8 +140,8 @@ impl ConsensusContext {
         let node = self.member.node().ok_or_else(|| {
             Status::unavailable(format!("no node runs here: {}", self.member.standing().why_no_node()))
         })?;
-        if !node.status().formed {
-            return Err(self.refused(&Refusal::NotFormed));
+        if let Some(refusal) = node.status().unserved() {
+            return Err(self.refused(&refusal));
         }
         if node.has_state() { Ok(node) } else { Err(Status::unavailable(NO_STATE)) }
     }

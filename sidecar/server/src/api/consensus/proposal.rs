@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use outrigger_core::error::Refusal;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Answer, AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer};
 use outrigger_proto::v1;
 use tonic::{Code, Status};
@@ -66,7 +65,7 @@ impl Proposal {
         let offered = 1 + queued.request.following.len();
         let decision = {
             let log = state.node.app_log().borrow();
-            bulk_keys::decide(&context.replica.keys(), log.keys(), state.level, &first, offered)
+            bulk_keys::decide(&context.replica.keys(), log.keys(), &first, offered)
         };
         let fresh_below = match decision.map_err(not_proposed)? {
             Decision::Respond(response) => return Ok(response),
@@ -90,7 +89,7 @@ impl Proposal {
         let command = std::mem::take(&mut queued.request.command);
         let prepared = keys::decode(&command).map(|keyed| {
             let log = state.node.app_log().borrow();
-            context.replica.keys().prepare(keyed, log.keys(), state.level)
+            context.replica.keys().prepare(keyed, log.keys())
         });
         let first =
             prepared.transpose().map_err(not_proposed)?.flatten().unwrap_or(Prepared::unchanged(command));
@@ -114,7 +113,7 @@ impl Proposal {
         };
         let retry = first.retry.take();
         let (command, call) = admit(first).map_err(not_proposed)?;
-        let more = if state.level >= Level::THIRD { ticket.commands() - 1 } else { 0 };
+        let more = ticket.commands() - 1;
         let mut bytes = entry_bytes(&command);
         let following = request.following.into_iter().take(more).map_while(|next| admit(prepare(next)).ok());
         let following = following
@@ -236,10 +235,7 @@ async fn commit_alone(
     match answer.map_err(|refusal| failed(context, &refusal))?.result {
         Ok(OpAnswer::Accepted(at)) => Ok(at.number),
         Ok(other) => Err(Status::internal(format!("the answer to a command is {other:?}"))),
-        Err(KvRefusal::AppLogFull) => {
-            let level = node.status().level;
-            Err(not_proposed(admission::log_full(&node.app_log().borrow(), level)))
-        }
+        Err(KvRefusal::AppLogFull) => Err(not_proposed(admission::log_full(&node.app_log().borrow()))),
         Err(KvRefusal::AppCommandSkipped) => Err(not_proposed(admission::blocked())),
         Err(KvRefusal::AppKeyRejected) => Err(not_proposed(keys::first_use_is_pending())),
         Err(refusal) => Err(not_proposed(Status::failed_precondition(refusal.to_string()))),

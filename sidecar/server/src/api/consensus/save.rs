@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use outrigger_core::app_log::{AppLog, SaveProgress, SaveRefusal};
 use outrigger_core::error::Refusal;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{Command, KvOp, KvRefusal, SaveApp, SaveBegin, SavePiece, SaveStep};
 use outrigger_proto::v1;
 use outrigger_proto::v1::SaveApplicationResponse as Saved;
@@ -207,9 +206,6 @@ fn applied(context: &ConsensusContext) -> Result<Applied, Status> {
 /// Stores the results of the keys up to this command. Replicas that load the saved state do not compute them again.
 async fn remember_keys(context: &ConsensusContext, saved: u64) -> Result<(), Status> {
     let node = context.serving()?;
-    if node.status().level < Level::FOURTH {
-        return Ok(());
-    }
     let table = node.app_log().borrow().keys().clone();
     let records = context.replica.keys().records(saved);
     for part in table.additions(records, context.piece_bytes) {

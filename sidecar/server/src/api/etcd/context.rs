@@ -65,11 +65,11 @@ impl ClientContext {
     /// The node, if clients are served.
     ///
     /// # Errors
-    /// As [`ClientContext::node`], `NotFormed` before the cluster is formed, and `NotServing` before this member has the cluster's state.
+    /// As [`ClientContext::node`], a refusal before the cluster is formed or upgraded, and `NotServing` before this member has the cluster's state.
     pub(super) fn serving(&self) -> Result<Arc<NodeHandle>, ClientError> {
         let node = self.node()?;
-        if !node.status().formed {
-            return Err(Refusal::NotFormed.into());
+        if let Some(refusal) = node.status().unserved() {
+            return Err(refusal.into());
         }
         // Without it, reads that need no leader would find no keys, and a watch would tell the whole history as news.
         if node.has_state() { Ok(node) } else { Err(ClientError::NotServing(NO_STATE.to_owned())) }

@@ -214,6 +214,7 @@ fn refused(refusal: &Refusal) -> (Code, &'static str) {
             (Code::Unavailable, "request timed out, possibly due to previous leader failure")
         }
         Refusal::NotFormed => (Code::Unavailable, "no leader: the cluster is not formed yet"),
+        Refusal::BelowOldestLevel { .. } => (Code::Unavailable, "no leader: the cluster is being upgraded"),
         Refusal::Stopped => (Code::Unavailable, "server stopped"),
         // `From` adds what holds the level back.
         Refusal::LevelTooLow { .. } => (Code::FailedPrecondition, "the cluster's feature level is too low"),

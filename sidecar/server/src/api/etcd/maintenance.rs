@@ -106,8 +106,8 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         if status.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
-        if !status.formed {
-            errors.push("the cluster is not formed yet: clients are not served".to_owned());
+        if let Some(refusal) = status.unserved() {
+            errors.push(format!("{refusal}: clients are not served"));
         }
         errors.extend(alarms::known(&node).await.iter().map(Alarm::text));
         Ok(Response::new(pb::StatusResponse {

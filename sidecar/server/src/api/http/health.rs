@@ -51,7 +51,7 @@ struct ReadyFacts {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct NodeFacts {
-    formed: bool,
+    is_served: bool,
     published: bool,
     leaderless: Duration,
     lag: u64,
@@ -144,7 +144,7 @@ fn facts(context: &HttpContext) -> ReadyFacts {
     let node = context.member.node().map(|node| {
         let status = node.status();
         NodeFacts {
-            formed: status.formed,
+            is_served: status.unserved().is_none(),
             published: node.summary().is_some(),
             leaderless: Duration::from_millis(context.identity.ticks_to_ms(status.leaderless_ticks)),
             lag: status.commit.0.saturating_sub(status.applied.0),
@@ -214,7 +214,7 @@ fn obstacle(facts: &ReadyFacts, is_held: bool) -> Result<(), String> {
         Phase::Member => {}
     }
     let Some(node) = &facts.node else { return waiting("the node is starting") };
-    if !node.formed {
+    if !node.is_served {
         return waiting("the cluster is not formed yet");
     }
     if !node.published {
@@ -242,7 +242,7 @@ mod tests {
 
     fn ready() -> NodeFacts {
         NodeFacts {
-            formed: true,
+            is_served: true,
             published: true,
             leaderless: Duration::ZERO,
             lag: 0,
@@ -280,7 +280,7 @@ mod tests {
                 "faulted: segment 3 at 4096",
             ),
             (member(None), "the node is starting"),
-            (member(Some(NodeFacts { formed: false, ..ready() })), "the cluster is not formed yet"),
+            (member(Some(NodeFacts { is_served: false, ..ready() })), "the cluster is not formed yet"),
             (member(Some(NodeFacts { published: false, ..ready() })), "the key space is being loaded"),
             (
                 member(Some(NodeFacts { learner_to_promote: true, ..ready() })),

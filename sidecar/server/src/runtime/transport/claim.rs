@@ -1,8 +1,9 @@
 //! Checks that a peer's call is meant for this member, and that its sender is who it claims to be.
 
+use outrigger_core::level::Level;
 use outrigger_core::types::{ClusterId, MemberId};
 use outrigger_proto::v1::{CompareRequest, FetchValueRequest, Hello, SnapshotTarget};
-use outrigger_shell::admission::{self, Called, Refused};
+use outrigger_shell::admission::{self, Called, Refused, TooOld};
 use tonic::Status;
 
 use super::Local;
@@ -57,6 +58,12 @@ pub fn verify(local: &Local, caller: &Caller, claim: &Claim<'_>) -> Result<Membe
     let from = judge(local, claim).map_err(refused)?;
     vouch(local, caller, from, claim.name).map_err(|status| refused(("wrong_certificate", *status)))?;
     Ok(from)
+}
+
+/// Checks that the sender of a hello understands [`Level::OLDEST`]; counts refusals.
+pub(super) fn check_level(local: &Local, hello: &Hello) -> Result<(), TooOld> {
+    admission::check_level(&hello.name, &hello.version, Level::from_wire(hello.level))
+        .inspect_err(|_| local.metrics.peer_refused("too_old"))
 }
 
 /// Checks that the certificate names the member that the sender claims to be, and the one that is known by its id.

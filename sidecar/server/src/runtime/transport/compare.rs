@@ -26,7 +26,7 @@ pub(super) async fn poll_forever(local: &Local, peer: &Route, mut client: PeerCl
     let mut wakes = monitor.wakes();
     while monitor.with(|_| ()).is_some() {
         match tokio::time::timeout(POLL_TIMEOUT, poll(local, peer, &mut client)).await {
-            // An older version, or detection is off there. Only a new process changes that, and it has a new connection.
+            // Detection is off there. Only a new process changes that, and it has a new connection.
             Ok(Err(status)) if status.code() == Code::Unimplemented => break,
             Ok(Err(status)) => tracing::debug!(peer = peer.name, %status, "replicas were not compared"),
             Ok(Ok(())) | Err(_) => {}

@@ -54,6 +54,8 @@ struct Inner {
     /// The number of the stream that drains the queue; an older stream ends when it sees a newer number.
     generation: u64,
     open: bool,
+    /// Whether the peer has passed the handshake. Until then, messages are only queued.
+    is_released: bool,
     waker: Option<Waker>,
 }
 
@@ -97,13 +99,23 @@ impl Outbox {
         Pushed::Queued
     }
 
-    /// Opens the queue and returns the stream that drains it: the hello first, then frames.
+    /// Opens the queue and returns the stream that drains it: the hello first, then frames after [`Outbox::release`].
     #[must_use]
     pub fn open(self: &Arc<Self>, hello: Hello) -> Frames {
         let mut inner = self.lock();
         inner.reset();
         inner.open = true;
         Frames { outbox: Arc::clone(self), generation: inner.generation, hello: Some(hello) }
+    }
+
+    /// Lets frames follow the hello, because the peer's own hello has been checked.
+    pub fn release(&self) {
+        let mut inner = self.lock();
+        inner.is_released = true;
+        if let Some(waker) = inner.waker.take() {
+            drop(inner);
+            waker.wake();
+        }
     }
 
     /// Ends the stream and drops the queued messages, which would be stale by the time that a new stream is open.
@@ -127,7 +139,7 @@ impl Outbox {
         if inner.generation != generation {
             return Poll::Ready(None);
         }
-        if inner.items.is_empty() {
+        if inner.items.is_empty() || !inner.is_released {
             inner.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -162,6 +174,7 @@ impl Inner {
         self.bytes = 0;
         self.generation += 1;
         self.open = false;
+        self.is_released = false;
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -207,9 +220,20 @@ mod tests {
         })
     }
 
+    #[test]
+    fn nothing_follows_the_hello_until_the_peer_has_passed_the_handshake() {
+        let (outbox, _earlier) = opened();
+        let mut frames = outbox.open(Hello::default());
+        assert_eq!(outbox.push(MessageClass::Raft, "entries".into()), Pushed::Queued);
+        assert_eq!([next(&mut frames), next(&mut frames)], [Some(Some(Vec::new())), None]);
+        outbox.release();
+        assert_eq!(next(&mut frames), Some(Some(vec!["entries".into()])));
+    }
+
     fn opened() -> (Arc<Outbox>, Frames) {
         let outbox = Arc::new(Outbox::new(CAPACITY_BYTES));
         let mut frames = outbox.open(Hello::default());
+        outbox.release();
         assert_eq!(next(&mut frames), Some(Some(Vec::new())), "the hello comes first");
         (outbox, frames)
     }
@@ -278,6 +302,7 @@ mod tests {
         let outbox = Arc::new(Outbox::new(CAPACITY_BYTES));
         assert_eq!(outbox.push(MessageClass::Raft, Bytes::from_static(b"r")), Pushed::Closed);
         let mut first = outbox.open(Hello::default());
+        outbox.release();
         next(&mut first);
         outbox.push(MessageClass::Proposals(6), Bytes::from_static(b"left"));
         assert!(next(&mut first).is_some());
@@ -286,6 +311,7 @@ mod tests {
         assert_eq!(outbox.close(), Dropped { messages: 2, attempts: vec![7] });
         assert_eq!(next(&mut first), Some(None), "a closed stream ends");
         let mut second = outbox.open(Hello::default());
+        outbox.release();
         next(&mut second);
         assert_eq!(next(&mut second), None, "what was queued for the old stream is gone");
     }

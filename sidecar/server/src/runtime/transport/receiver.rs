@@ -18,7 +18,7 @@ use outrigger_shell::wal_values::WalValues;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::claim::{Claim, stopped, verify, vouch};
+use super::claim::{Claim, check_level, stopped, verify, vouch};
 use super::snapshot::SnapshotReceiver;
 use super::{Local, compare, handshake_of, repair};
 use crate::metrics::wall_clock_millis;
@@ -72,6 +72,8 @@ impl Peer for PeerService {
         let mut inbound = request.into_inner();
         let hello = read_hello(&mut inbound).await?;
         let from = verify(&acceptor.local, &caller, &Claim::of_hello(&hello))?;
+        check_level(&acceptor.local, &hello)
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
         stopped(acceptor.local.node.notify(handshake_of(&hello)).await)?;
         // A peer that dials is up, so this member need not wait before it dials that peer again.
         acceptor.local.pokes.poke(from);

@@ -12,13 +12,13 @@ use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{FetchValueRequest, FetchValueResponse};
 use outrigger_shell::repair::{Network, Reply, Response, Standing, Waiting};
 use outrigger_shell::wal_values::WalValues;
-use outrigger_storage::snapshot_store::{Hold, NotFetched};
+use outrigger_storage::snapshot_store::Hold;
 use outrigger_text::LogThrottle;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::Local;
 use super::claim::{Claim, verify};
@@ -211,7 +211,6 @@ impl Network for PeerNetwork {
                 }
                 Reply::Responded(response)
             }
-            Some(Err(status)) if status.code() == Code::Unimplemented => Reply::Unsupported,
             Some(Err(_)) => Reply::Silent,
             None => {
                 sources
@@ -235,17 +234,12 @@ impl Network for PeerNetwork {
         !self.stop.is_cancelled()
     }
 
-    fn report(&self, id: &ValueId, cause: &dyn Display, outcome: Result<(), NotFetched>) {
+    fn report(&self, id: &ValueId, cause: &dyn Display, outcome: Result<(), NoCopy>) {
         let outcome = match outcome {
             Ok(()) => "was repaired; check the volume",
-            Err(NotFetched::NoCopy(NoCopy::Lost)) => {
-                "is lost: no member has an intact copy; see `outrigger lost list`"
-            }
-            Err(NotFetched::NoCopy(NoCopy::NotNow)) => {
-                "was not repaired yet: a member is unreachable or behind"
-            }
-            Err(NotFetched::NoCopy(NoCopy::Compacted)) => "was not repaired: the version was compacted",
-            Err(NotFetched::Unsupported) => "was not repaired: only members of an older version may have it",
+            Err(NoCopy::Lost) => "is lost: no member has an intact copy; see `outrigger lost list`",
+            Err(NoCopy::NotNow) => "was not repaired yet: a member is unreachable or behind",
+            Err(NoCopy::Compacted) => "was not repaired: the version was compacted",
         };
         if let Some(suppressed) =
             self.log.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now())

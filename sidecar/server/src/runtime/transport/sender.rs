@@ -9,12 +9,13 @@ use outrigger_core::event::Event;
 use outrigger_core::roster::Route;
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{ExchangeResponse, Hello, PingRequest, exchange_response};
+use outrigger_shell::admission::TooOld;
 use outrigger_shell::peer_link::{DialFailure, PeerLink};
 use outrigger_tls::Expected;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::claim::removed_text;
+use super::claim::{check_level, removed_text};
 use super::dial::{DialError, Dialer};
 use super::outbox::Outbox;
 use super::{Local, compare, handshake_of};
@@ -37,6 +38,8 @@ enum SendError {
     Refused { address: String, code: Code, text: String },
     #[error("{address} is not the expected member: {reason}")]
     WrongPeer { address: String, reason: &'static str },
+    #[error(transparent)]
+    TooOld(#[from] TooOld),
 }
 
 /// Everything that the task of one peer needs.
@@ -65,16 +68,20 @@ impl Sender {
     pub async fn run(self) {
         let mut link = PeerLink::new(self.route.id);
         let mut was_at = None;
+        let mut was_too_old = false;
         let poke = self.local.pokes.of(self.route.id);
         loop {
             match self.establish(was_at.filter(|_| link.was_just_there())).await {
                 Ok(session) => {
-                    was_at = Some(session.at);
+                    (was_at, was_too_old) = (Some(session.at), false);
                     if self.keep(session, &mut link).await.is_none() {
                         return;
                     }
                 }
                 Err(error) => {
+                    if matches!(error, SendError::TooOld(_)) && !std::mem::replace(&mut was_too_old, true) {
+                        tracing::error!(peer = %self.route.id, %error, "a peer is refused");
+                    }
                     let Some(wait) = self.report(&error, &mut link).await else { return };
                     tokio::select! {
                         () = tokio::time::sleep(wait) => {}
@@ -125,6 +132,8 @@ impl Sender {
             return Err(self.wrong_peer("its first response is not a hello"));
         };
         self.verify(&hello)?;
+        check_level(&self.local, &hello)?;
+        self.outbox.release();
         self.dialer.met(&self.route.address, at);
         if self.local.node.notify(handshake_of(&hello)).await.is_err() {
             return Err(self.wrong_peer("this member stops"));
@@ -189,12 +198,8 @@ impl Sender {
         let mut quick_pings = 0..QUICK_PINGS;
         loop {
             let sent = Instant::now();
-            let response = client.ping(PingRequest {}).await;
-            if let Ok(response) = &response {
+            if let Ok(response) = client.ping(PingRequest {}).await {
                 self.local.metrics.peer_clock(self.route.id, response.get_ref().time_millis);
-            }
-            // An older version responds with UNIMPLEMENTED, which takes a round trip too.
-            if response.err().is_none_or(|status| status.code() == Code::Unimplemented) {
                 round_trips.observe(sent.elapsed().as_secs_f64());
                 shortest = shortest.min(sent.elapsed());
                 self.outbox.set_round_trip(shortest);
@@ -218,7 +223,8 @@ impl Sender {
             SendError::Dial(_)
             | SendError::Silent { .. }
             | SendError::Refused { .. }
-            | SendError::WrongPeer { .. } => DialFailure::Other,
+            | SendError::WrongPeer { .. }
+            | SendError::TooOld(_) => DialFailure::Other,
         };
         tracing::debug!(peer = %self.route.id, %error, "no stream");
         self.local.metrics.send_failed(self.route.id, error);

@@ -240,13 +240,15 @@ async fn who_may_not_speak_is_refused_before_anything_is_stepped() {
         ..<_>::default()
     }));
     let _process = Process::start(&receiver, &listener);
-    let good = Hello { cluster_id: CLUSTER.0, from: 1, to: 2, ..Hello::default() };
+    let good = Hello { cluster_id: CLUSTER.0, from: 1, to: 2, level: Level::OLDEST.0, ..Hello::default() };
     let refused = [
         (Hello { cluster_id: 0xBAD, ..good.clone() }, Code::FailedPrecondition, "cluster id mismatch"),
         (Hello { to: 3, ..good.clone() }, Code::FailedPrecondition, "member id mismatch"),
         (Hello { from: 9, ..good.clone() }, Code::PermissionDenied, "was removed"),
         (Hello { from: 2, ..good.clone() }, Code::InvalidArgument, "cannot be the sender"),
         (Hello { from: 0, ..good.clone() }, Code::InvalidArgument, "cannot be the sender"),
+        (Hello { level: 3, ..good.clone() }, Code::FailedPrecondition, "stop all members"),
+        (Hello { level: 0, ..good.clone() }, Code::FailedPrecondition, "stop all members"),
     ];
     for (forged, code, text) in refused {
         let status = exchange(at, vec![hello(forged.clone()), frame("evil")]).await.unwrap_err();
@@ -258,6 +260,23 @@ async fn who_may_not_speak_is_refused_before_anything_is_stepped() {
     let twice = vec![hello(good.clone()), frame("fine"), hello(good)];
     assert_eq!(exchange(at, twice).await.unwrap_err().code(), Code::InvalidArgument);
     assert_eq!(receiver.until(peer_bytes).await, "fine", "only the verified stream's message came through");
+}
+
+#[tokio::test]
+async fn a_dialled_peer_below_the_oldest_level_is_refused_with_the_remedy() {
+    let (listener, at) = listen();
+    let mut old = Member::new(2, at, 22);
+    (old.local.own.level, old.local.own.version) = (Level::THIRD, "0.3.0".to_owned());
+    let _process = Process::start(&old, &listener);
+    let mut sender = Member::new(1, at, 11);
+    let mut transport = sender.transport();
+    transport.set_routes(std::slice::from_ref(&old.local.own));
+    let first = sender.next().await;
+    assert!(matches!(first, Event::Unreachable { .. }), "the node learns of no handshake: {first:?}");
+    let failures = format!("{:?}", sender.local.metrics.peer_failures(MemberId(2)));
+    let remedy = "orders-2 runs version 0.3.0, which understands feature level 3, and this version needs level 4: stop all members, and \
+                  start them with the new version";
+    assert!(failures.contains(remedy), "{failures}");
 }
 
 #[tokio::test]
@@ -499,7 +518,14 @@ async fn an_id_belongs_to_the_certificate_whose_name_the_address_map_has() {
     let cluster = outrigger_tls::Cluster { namespace: "shop".into(), name: "orders".into() };
     let speaks = |name: &str| {
         let caller = Caller::Named(outrigger_tls::Identity::member(cluster.clone(), name));
-        let hello = Hello { cluster_id: CLUSTER.0, from: 9, to: 1, name: name.into(), ..Hello::default() };
+        let hello = Hello {
+            cluster_id: CLUSTER.0,
+            from: 9,
+            to: 1,
+            name: name.into(),
+            level: Level::OLDEST.0,
+            ..Hello::default()
+        };
         verify(&member.local, &caller, &Claim::of_hello(&hello)).map_err(|status| status.code())
     };
     assert_eq!((speaks("orders-4"), speaks("orders-5")), (Ok(MemberId(9)), Ok(MemberId(9))));

@@ -22,7 +22,7 @@ use crate::fail_point;
 use crate::fs::{File, FileSystem, IoFailure, Naming, OpenMode, Uncached};
 
 const PREFIX: &str = "values-";
-/// The extension of a file with a value that only members without repairs could have supplied.
+/// The extension of a file that an older version found damaged. No file gets it any more, but a volume may have one.
 const DAMAGED: &str = "damaged";
 const MAGIC: &[u8; 8] = b"ORVALUES";
 const VERSION: u32 = 1;
@@ -373,21 +373,6 @@ impl OpenFile {
     pub(super) fn damaged(&self, extent: Extent) -> StoreError {
         let reason = if self.file.is_some() { "a value failed its checksum" } else { "the file is missing" };
         StoreError::DamagedValues { path: self.path.clone(), offset: extent.offset.into(), reason }
-    }
-
-    /// Ends the member for a value that it cannot repair. After a failed checksum, the file is renamed. The next start then faults the
-    /// member if its snapshot needs the file, and otherwise rebuilds the values from the WAL.
-    pub(super) fn fail(&self, error: &StoreError) -> ! {
-        if self.shared.is_writable && matches!(error, StoreError::DamagedValues { .. }) {
-            let (fs, renamed) = (&self.shared.fs, self.path.with_extension(DAMAGED));
-            // If this fails too, the next read of the value finds the damage again.
-            drop(if self.file.is_some() {
-                fs.rename(&self.path, &renamed)
-            } else {
-                fs.create(&renamed).map(drop)
-            });
-        }
-        (self.shared.options.fail)(error)
     }
 }
 

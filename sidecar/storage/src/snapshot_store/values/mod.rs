@@ -37,7 +37,7 @@ use file::{OpenFile, Shared};
 pub use options::{MAX_INLINE_BYTES, ValueOptions};
 use pins::Pins;
 use reads::Reads;
-pub use repair::{NotFetched, Peers};
+pub use repair::Peers;
 pub use scan::ValueScan;
 pub(super) use scratch::Scratch;
 

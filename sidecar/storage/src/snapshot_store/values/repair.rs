@@ -18,19 +18,10 @@ pub trait Peers: Send + Sync + Debug {
     ///
     /// # Errors
     /// When no member returned bytes that match `id`.
-    fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NotFetched>;
+    fn fetch(&self, id: &ValueId, cause: &StoreError) -> Result<Bytes, NoCopy>;
 
     /// Whether one member has an intact copy, or `None` if it cannot tell. Blocks.
     fn has_copy(&self, member: MemberId, id: &ValueId) -> Option<bool>;
-}
-
-/// Why a value was not fetched.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotFetched {
-    /// The reader gets this error.
-    NoCopy(NoCopy),
-    /// Only members of a version without repairs may have it. The volume is faulted, so that its replacement gets their snapshot.
-    Unsupported,
 }
 
 /// Weak, because both refer to the files that refer to this.

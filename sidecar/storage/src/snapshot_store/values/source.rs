@@ -8,7 +8,6 @@ use outrigger_mutants::mutant;
 
 use super::super::StoreError;
 use super::file::{OpenFile, is_intact};
-use super::repair::NotFetched;
 
 /// A value that is sent in parts is first verified in pieces of this size.
 const PIECE_BYTES: u32 = 64 << 10;
@@ -30,13 +29,9 @@ impl OpenFile {
     }
 
     fn fetch(&self, value: ValueRef<'_>, cause: &StoreError) -> Result<Bytes, NoCopy> {
-        let is_damage = self.note_failure(cause);
+        self.note_failure(cause);
         let peers = self.shared.links.get().ok_or(NoCopy::Lost)?.peers.upgrade().ok_or(NoCopy::NotNow)?;
-        peers.fetch(&value.owner.id(), cause).map_err(|error| match error {
-            NotFetched::NoCopy(reason) => reason,
-            NotFetched::Unsupported if is_damage => self.fail(cause),
-            NotFetched::Unsupported => NoCopy::NotNow,
-        })
+        peers.fetch(&value.owner.id(), cause)
     }
 
     /// On a full disk the next read fetches the value again.

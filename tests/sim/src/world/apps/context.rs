@@ -15,7 +15,7 @@ pub(super) struct Context {
 }
 
 impl World {
-    /// The stamp with which a pod proposes a command at feature level 2.
+    /// The stamp with which a pod proposes a command.
     pub(super) fn stamp(&mut self, pod: u8, call: u64) -> Stamp {
         let time_millis = self.now / MS + u64::from(pod) * SKEW_MILLIS;
         let stamp = Stamp { time_millis, seed: self.apps.random.id() };

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use outrigger_core::app_log::{AppLog, Applied, COMMAND_BYTES, Position, ReserveUse, Stamp};
 use outrigger_core::applier::Output;
 use outrigger_core::error::Refusal;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::{AppBatch, AppCommand, Command, KvOp, KvRefusal, OpAnswer, SetAppLimit};
 use outrigger_core::status::Role;
 use outrigger_core::types::ClusterId;
@@ -55,7 +54,7 @@ pub(super) struct Apps {
     sequence: Vec<u64>,
     /// What came with each command of the sequence.
     contexts: Vec<Context>,
-    /// By command, what it was proposed with at feature level 2.
+    /// By command, what it was proposed with.
     proposed_stamps: BTreeMap<u64, Stamp>,
     proposed_reserves: BTreeMap<u64, ReserveUse>,
     /// The state that each save uploads.
@@ -321,14 +320,10 @@ impl World {
             call,
             ..AppCommand::default()
         };
-        let level = self.process(pod).and_then(|process| Some(process.running()?.node().status().level));
-        if level < Some(Level::SECOND) {
-            return self.propose_op(pod, KvOp::AppCommand(plain(first)));
-        }
-        let is_batch = level >= Some(Level::THIRD) && self.apps.random.chance(100);
+        let is_batch = self.apps.random.chance(100);
         let mut stamped = |call| {
             let Stamp { time_millis, seed } = self.stamp(pod, call);
-            let key = if level >= Some(Level::FOURTH) { self.apps.keys.draw(call, log) } else { None };
+            let key = self.apps.keys.draw(call, log);
             let command = Keys::command(call, key.as_deref());
             AppCommand {
                 command,

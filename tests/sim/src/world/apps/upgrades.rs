@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use outrigger_core::app_log::AppLog;
 use outrigger_core::event::Event;
-use outrigger_core::level::Level;
 use outrigger_core::mvcc::SetAppVersion;
 use outrigger_core::status::{NodeStatus, ReplicaReport, Role};
 use outrigger_shell::app::health::HealthMeter;
@@ -109,9 +108,7 @@ impl World {
                 .add("application was rolled back", u64::from((current..before.max).contains(&build.max)));
         }
         let is_late = !self.nemesis.is_over && upgrades.random.chance(5);
-        if (is_late || log.is_unused())
-            && self.node_status(pod).is_some_and(|status| status.level >= Level::THIRD)
-        {
+        if is_late || log.is_unused() {
             self.propose_command(pod, &SetAppVersion::initial(build.max));
             self.propose_command(pod, &SetAppVersion::raise(current.saturating_sub(1)));
         }

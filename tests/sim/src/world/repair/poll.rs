@@ -55,7 +55,7 @@ impl Network for Replay<'_> {
             Some(Reply::Responded(response)) if id.is_none() => {
                 Reply::Responded(Response { copy: Err(NoCopy::Lost), ..response })
             }
-            Some(reply @ (Reply::Silent | Reply::Unsupported)) => reply,
+            Some(Reply::Silent) => Reply::Silent,
             Some(Reply::Responded(_)) | None => self.network.ask(peer, id),
         }
     }

@@ -25,7 +25,7 @@ fn counting(leases: &[Lease]) -> Lessor {
 
 fn keepalives(number: u64, ids: &[i64]) -> Asked {
     let requests = ids.iter().map(|id| LeaseRequest { id: LeaseId(*id), renews: true }).collect();
-    Asked { from: ONE, number, requests, reports_queue: true }
+    Asked { from: ONE, number, requests }
 }
 
 fn ask(lessor: &mut Lessor, number: u64, id: i64) {
@@ -135,20 +135,6 @@ fn an_expiring_lease_is_not_renewed_and_delays_no_other_keepalive() {
     let renewed = LeaseState::Known(Some(Lifetime { ttl_seconds: 9, left_seconds: 8 }));
     let states = vec![LeaseState::Expiring, renewed];
     assert_eq!(lessor.answers(Index(19)), [Answered { to: ONE, number: 7, states }]);
-}
-
-#[test]
-fn the_batch_of_an_older_release_waits_for_the_expiry_and_pauses_the_countdown() {
-    let mut lessor = one_expiring();
-    lessor.asked(Asked { reports_queue: false, ..keepalives(7, &[1]) });
-    lessor.read_begins();
-    lessor.read_ends(&Ok(Index(15)));
-    (0..100).for_each(|_| lessor.tick());
-    assert!(lessor.answers(Index(19)).is_empty());
-    assert!(lessor.due().is_empty(), "the keepalive of 2 may be queued behind the batch");
-    lessor.applied(Index(20), vec![LeaseChange::Expired(lease(1, 5).grant())]);
-    let states = vec![LeaseState::Known(None)];
-    assert_eq!(lessor.answers(Index(20)), [Answered { to: ONE, number: 7, states }]);
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn apply(keys: &mut Keys, key: usize, result: Bytes, has_sessions: bool) {
 }
 
 fn prepare(keys: &Keys, key: usize) -> Result<Option<Prepared>, tonic::Status> {
-    keys.prepare(command(key), &app_log::Keys::default(), Level::THIRD)
+    keys.prepare(command(key), &app_log::Keys::default())
 }
 
 fn retry(keys: &Keys, key: usize) -> Option<Bytes> {
@@ -82,19 +82,15 @@ fn only_what_a_library_has_applied_is_remembered() {
 }
 
 #[test]
-fn a_key_is_recorded_only_at_level_four_and_while_its_call_is_recent() {
+fn a_key_is_recorded_only_while_its_call_is_recent() {
     let (mut keys, table) = (Keys::default(), app_log::Keys::default());
-    for (level, sessions_begun, fresh_below) in [
-        (Level::THIRD, Some(20_000), None),
-        (Level::FOURTH, None, None),
-        (Level::FOURTH, Some(0), Some(16_384)),
-        (Level::FOURTH, Some(36_383), Some(1)),
-        (Level::FOURTH, Some(36_384), None),
-    ] {
+    for (sessions_begun, fresh_below) in
+        [(None, None), (Some(0), Some(16_384)), (Some(36_383), Some(1)), (Some(36_384), None)]
+    {
         keys.counted(7, sessions_begun);
-        let prepared = keys.prepare(command(1), &table, level).unwrap();
+        let prepared = keys.prepare(command(1), &table).unwrap();
         assert!(prepared.iter().all(|it| decode(&it.command).unwrap().begun == ALWAYS_NEW));
-        assert_eq!(prepared.map(|it| it.key.unwrap().fresh_below), fresh_below, "{level} {sessions_begun:?}");
+        assert_eq!(prepared.map(|it| it.key.unwrap().fresh_below), fresh_below, "{sessions_begun:?}");
     }
 }
 
@@ -106,12 +102,12 @@ fn a_restarted_member_answers_a_retry_from_what_another_one_saved() {
     assert!(table.restore(&saver.records(2)) && table.is_complete());
     restarted.gap.need(2);
     restarted.counted(1, Some(20_000));
-    restarted.prepare(command(2), &table, Level::FOURTH).unwrap_err();
+    restarted.prepare(command(2), &table).unwrap_err();
 
     restarted.counted(2, Some(20_000));
-    restarted.prepare(command(2), &table, Level::FOURTH).unwrap_err();
+    restarted.prepare(command(2), &table).unwrap_err();
     restarted.gap.round_failed(2, std::time::Duration::ZERO);
-    let prepare = |key| restarted.prepare(command(key), &table, Level::FOURTH).unwrap().unwrap();
+    let prepare = |key| restarted.prepare(command(key), &table).unwrap().unwrap();
     let mut response = v1::ProposeResponse { result: result(Status::Expired, 0), ..Default::default() };
     restarted.complete(&prepare(2).retry.unwrap(), &table, &mut response);
     assert_eq!(response.result, result(Status::Applied, 2));

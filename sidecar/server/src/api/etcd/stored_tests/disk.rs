@@ -49,7 +49,7 @@ impl Disk {
         let values = Values { store: Some(Arc::new(Store(self.clone(), file))), ..Values::default() };
         let empty = View::default();
         let mut chunks = KeySpace::snapshot_chunks(&empty).map(Ok);
-        KeySpace::restore_with(&mut chunks, Level::SECOND, values).unwrap()
+        KeySpace::restore_with(&mut chunks, Level::OLDEST, values).unwrap()
     }
 
     fn get(&self, offset: u32, len: u32, access: Access) -> Option<Bytes> {

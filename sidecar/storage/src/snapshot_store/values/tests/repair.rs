@@ -9,7 +9,7 @@ use super::*;
 #[derive(Debug)]
 struct Peer {
     view: View,
-    response: Mutex<Option<NotFetched>>,
+    response: Mutex<Option<NoCopy>>,
     requests: AtomicU64,
 }
 
@@ -19,9 +19,9 @@ impl Peers for Peer {
         matches!(member.0, 2 | 3).then_some(member.0 == 3)
     }
 
-    fn fetch(&self, id: &ValueId, _: &StoreError) -> Result<Bytes, NotFetched> {
+    fn fetch(&self, id: &ValueId, _: &StoreError) -> Result<Bytes, NoCopy> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        self.response.lock().unwrap().map_or_else(|| self.view.copy_of(id).map_err(NotFetched::NoCopy), Err)
+        self.response.lock().unwrap().map_or_else(|| self.view.copy_of(id), Err)
     }
 }
 
@@ -95,31 +95,33 @@ fn a_snapshot_transfer_sends_the_repaired_values() {
 }
 
 #[test]
-fn a_read_without_a_copy_fails_and_only_older_peers_fault_the_volume() {
+fn a_read_without_a_copy_fails_and_does_not_fault_the_volume() {
     for damage in [flip, remove] {
         let (member, peer) = damaged(damage);
         for reason in [NoCopy::Lost, NoCopy::NotNow] {
-            *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(reason));
+            *peer.response.lock().unwrap() = Some(reason);
             assert!(matches!(read_all(&member), Err(KvRefusal::Unreadable(error)) if error.cause == reason));
             assert!(Member::start(member.fs.copy(), 2).is_ok());
         }
-        *peer.response.lock().unwrap() = Some(NotFetched::Unsupported);
-        assert!(catch_unwind(AssertUnwindSafe(|| read_all(&member))).is_err());
-        assert!(Member::start(member.fs.copy(), 2).err().unwrap().to_string().contains(".damaged"));
-        let exported = Member::start_on(
-            SnapshotStore::new(member.fs.shared(), &data_dir(), CLUSTER),
-            member.fs.clone(),
-            2,
-        );
-        assert!((2..=33).contains(&exported.unwrap().space.view().damaged_values().len()));
     }
+}
+
+#[test]
+fn a_value_file_that_is_marked_as_damaged_faults_the_volume_and_can_be_exported() {
+    let (member, _peer) = damaged(flip);
+    let file = data_dir().join("snap/values-00000000000000000002");
+    member.fs.rename(&file, &file.with_extension("damaged")).unwrap();
+    assert!(Member::start(member.fs.copy(), 2).err().unwrap().to_string().contains(".damaged"));
+    let exported =
+        Member::start_on(SnapshotStore::new(member.fs.shared(), &data_dir(), CLUSTER), member.fs.clone(), 2);
+    assert!((2..=33).contains(&exported.unwrap().space.view().damaged_values().len()));
 }
 
 #[test]
 fn a_snapshot_succeeds_without_a_copy_and_a_later_one_has_the_repairs() {
     for reason in [NoCopy::NotNow, NoCopy::Lost] {
         let (member, peer) = damaged(remove);
-        *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(reason));
+        *peer.response.lock().unwrap() = Some(reason);
         member.snapshot(3).unwrap();
         assert_eq!(
             Member::start(member.fs.crash(|| false), 3).unwrap().store.values().stats().damaged_files,
@@ -166,7 +168,7 @@ fn a_value_is_never_completed_after_a_damaged_part() {
 fn a_snapshot_never_releases_the_wal_that_has_the_only_intact_copy() {
     for reason in [NoCopy::NotNow, NoCopy::Lost] {
         let (mut member, peer) = damaged(|_, _| ());
-        *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(reason));
+        *peer.response.lock().unwrap() = Some(reason);
         member.put(100..140);
         let view = member.space.view();
         let newest = view.stored_values().find(|value| value.id().key == "100").unwrap();
@@ -181,7 +183,7 @@ fn a_snapshot_never_releases_the_wal_that_has_the_only_intact_copy() {
 #[test]
 fn a_transfer_leaves_out_no_value_whose_last_copy_the_receiver_may_have() {
     let (member, peer) = damaged(remove);
-    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    *peer.response.lock().unwrap() = Some(NoCopy::NotNow);
     let is_sent = |to| member.store.outgoing(id(2), MemberId(to)).unwrap().read_range(0, usize::MAX).is_ok();
     assert_eq!([2, 3, 4].map(is_sent), [true, false, false]);
 }
@@ -189,7 +191,7 @@ fn a_transfer_leaves_out_no_value_whose_last_copy_the_receiver_may_have() {
 #[test]
 fn a_received_snapshot_that_lacks_values_is_not_forwarded_over_a_copy() {
     let (member, peer) = damaged(remove);
-    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    *peer.response.lock().unwrap() = Some(NoCopy::NotNow);
     let relay = transferred(&member);
     relay.store.repair_values_from(Arc::<Peer>::downgrade(&peer));
     let is_sent = |to| relay.store.outgoing(id(2), MemberId(to)).unwrap().read_range(0, usize::MAX).is_ok();
@@ -202,7 +204,7 @@ fn a_received_snapshot_that_lacks_values_is_not_forwarded_over_a_copy() {
 fn a_transfer_fails_while_no_copy_is_reachable_and_resumes_whole() {
     let (member, peer) = damaged(flip);
     let mut outgoing = member.store.outgoing(id(2), MemberId(2)).unwrap();
-    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    *peer.response.lock().unwrap() = Some(NoCopy::NotNow);
     assert!(outgoing.read_range(0, usize::MAX).is_err());
     *peer.response.lock().unwrap() = None;
     let whole = member.store.outgoing(id(2), MemberId(2)).unwrap().read_range(0, usize::MAX).unwrap();
@@ -212,7 +214,7 @@ fn a_transfer_fails_while_no_copy_is_reachable_and_resumes_whole() {
 #[test]
 fn a_transfer_waits_for_unreachable_members_once_and_the_receiver_repairs_what_it_left_out() {
     let (member, peer) = damaged(remove);
-    *peer.response.lock().unwrap() = Some(NotFetched::NoCopy(NoCopy::NotNow));
+    *peer.response.lock().unwrap() = Some(NoCopy::NotNow);
     let receiver = transferred(&member);
     assert_eq!(peer.requests.load(Ordering::Relaxed), 1);
     receiver.snapshot(3).unwrap();

@@ -1,4 +1,4 @@
-//! The key space at feature level 0.
+//! Snapshots of format 1, which has two layouts, and the entries of feature level 0.
 
 use bytes::Bytes;
 
@@ -27,27 +27,35 @@ fn restore(chunks: &[Bytes]) -> Option<View> {
     KeySpace::restore(&mut chunks.iter().cloned().map(Ok)).ok().map(|store| store.now())
 }
 
+fn chunk(kind: u8, numbers: &[u64]) -> Bytes {
+    [kind].into_iter().chain(numbers.iter().flat_map(|number| number.to_le_bytes())).collect()
+}
+
+fn header(store: &KeySpace) -> Bytes {
+    [&[1, 1], &chunks(store)[0][2..]].concat().into()
+}
+
+/// The snapshot of [`store`]. Rows are the same in every layout.
+fn first_layout() -> Vec<Bytes> {
+    let current = chunks(&store());
+    let rows = |kind: u8, at: usize| Bytes::from([&[kind], &current[at][1..]].concat());
+    vec![header(&store()), rows(3, 1), rows(4, 2), chunk(5, &[0, 2, 3])]
+}
+
 #[test]
-fn the_level_chooses_the_layout_and_no_layout_loses_data() {
-    let mut raised = store();
-    raised.set_level(Level::FIRST);
-    let mut leased = store();
-    leased.ok(grant(7));
-    for (store, kinds) in
-        [(store(), vec![1, 3, 4, 5]), (raised, vec![1, 4, 5, 6, 10]), (leased, vec![1, 2, 4, 5, 6, 10])]
-    {
-        let chunks = chunks(&store);
-        assert_eq!(chunks.iter().map(|chunk| chunk[0]).collect::<Vec<_>>(), kinds);
-        assert_eq!(KeySpace::digest(&restore(&chunks).unwrap()), KeySpace::digest(&store.now()));
+fn both_layouts_open_and_are_written_in_the_current_one() {
+    let current = chunks(&store());
+    let second = [&[header(&store())], &current[1..4], &[chunk(10, &[0, 0, 2, 3, 0, 0])]].concat();
+    for stored in [first_layout(), second] {
+        let view = restore(&stored).unwrap();
+        assert_eq!(KeySpace::snapshot_chunks(&view).collect::<Vec<_>>(), current);
     }
+    assert_eq!(current[0][..2], [1, 4], "a header with format 4, whatever the level");
 }
 
 #[test]
 fn the_end_chunk_decides_when_a_lease_chunk_is_valid_in_both_layouts() {
-    let chunk = |kind: u8, numbers: &[u64]| -> Bytes {
-        [kind].into_iter().chain(numbers.iter().flat_map(|number| number.to_le_bytes())).collect()
-    };
-    let start = [chunks(&KeySpace::default()).remove(0), chunk(2, &[1, 2, 3, 4, 5, 6])];
+    let start = [header(&KeySpace::default()), chunk(2, &[1, 2, 3, 4, 5, 6])];
     let ids = |end: &[Bytes]| -> Vec<LeaseId> {
         restore(&[&start, end].concat()).unwrap().leases.iter().map(|lease| lease.id).collect()
     };
@@ -57,7 +65,7 @@ fn the_end_chunk_decides_when_a_lease_chunk_is_valid_in_both_layouts() {
 
 #[test]
 fn a_first_layout_snapshot_with_a_lost_repeated_or_truncated_chunk_is_refused() {
-    let whole = chunks(&store());
+    let whole = first_layout();
     for (at, chunk) in whole.iter().enumerate() {
         let with = |instead: &[Bytes]| restore(&[&whole[..at], instead, &whole[at + 1..]].concat());
         assert!(with(&[]).is_none(), "without chunk {at}");
@@ -75,6 +83,6 @@ fn the_compare_limit_starts_at_level_one() {
     let compare = compare("l", "m", CompareResult::NotEqual, CompareTarget::Value("v".into()));
     let op = KvOp::Txn(txn(vec![compare], vec![TxnOp::Put(put("done", "yes"))], vec![]));
     assert!(matches!(store.ok(op.clone()), OpResponse::Txn { succeeded: true, .. }));
-    store.set_level(Level::FIRST);
+    store.set_level(Level(1));
     assert_eq!(store.run_op(op).result, Err(KvRefusal::ComparesTooMuch));
 }
