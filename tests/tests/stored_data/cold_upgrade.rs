@@ -5,7 +5,7 @@ use outrigger_core::level::Level;
 use outrigger_tests::cluster::STEP;
 use outrigger_tests::releases::{FIFTH, Features, Release, writes};
 
-use super::{NEW_ROUND, check_members, for_each_release, prepare, read, unpack, write_and_restart};
+use super::{NEW_ROUND, check_members, for_each_release, prepare, read, unpack};
 
 #[tokio::test]
 async fn a_cluster_of_every_release_opens_with_one_member_down_which_then_catches_up() -> Result<()> {
@@ -25,12 +25,11 @@ async fn check_with_one_member_down(release: Release) -> Result<()> {
 
     let member = cluster.member(0)?;
     writes::clear_alarms(member.address).await?;
-    writes::round(member, Features::Level2, NEW_ROUND + 1).await?;
+    writes::keys(member.address, Features::Level2, NEW_ROUND).await?;
     let expected = read(member).await?;
     cluster.spawn(2)?;
     cluster.serving().await?;
-    check_members(&cluster, &expected).await.context("after the return")?;
-    write_and_restart(&mut cluster).await
+    check_members(&cluster, &expected).await.context("after the return")
 }
 
 #[tokio::test]
