@@ -7,6 +7,7 @@ SECTIONS {
   .text.rare : {
     *(.text.*outrigger_cli*args*)
     *(.text.*outrigger_cli*)
+    *(.text.*outrigger_connect*)
     *(.text.*outrigger_files*)
     *(.text.*outrigger_capture*)
     *(.text.*outrigger_gate*)

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 23] = [
+const FOLDERS: [&str; 24] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -18,6 +18,7 @@ const FOLDERS: [&str; 23] = [
     "operator/resources/src",
     "sidecar/backup/src",
     "sidecar/cli/src",
+    "sidecar/connect/src",
     "sidecar/core/src",
     "sidecar/etcd-file/src",
     "sidecar/proto/src",

@@ -214,7 +214,7 @@ async fn save(endpoints: &Endpoints, wait: Duration, output: &mut Output) -> Res
     let started = Instant::now();
     let response = asked.within.answer(asked.client.save_application(v1::SaveApplicationRequest {})).await;
     let failed = |status| {
-        if started.elapsed() >= wait { CliError::SaveTimedOut(wait) } else { asked.refused(&status) }
+        if started.elapsed() >= wait { CliError::SaveTimedOut(wait) } else { asked.refused(&status).into() }
     };
     let v1::SaveApplicationResponse { number, bytes, stored } = response.map_err(failed)?.into_inner();
     match output.format() {

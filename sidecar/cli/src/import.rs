@@ -7,6 +7,7 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures::future::join_all;
+use outrigger_connect::ClientChannel;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::{self as pb, compare, request_op};
 use serde::Serialize;
@@ -14,8 +15,7 @@ use serde_json::Value;
 use tonic::Code;
 
 use super::args::archive::ImportArgs;
-use super::client_port::ClientChannel;
-use super::connect::{Asked, Endpoints};
+use super::connect::{Asked, Endpoints, or_socket};
 use super::error::CliError;
 use super::kv::lease_id;
 use super::output::{Format, Output, note};
@@ -102,7 +102,7 @@ impl Importer<'_> {
         if group.is_empty() {
             return Ok(());
         }
-        self.endpoints.or_socket(async || self.send(group).await).await
+        or_socket(self.endpoints, async || self.send(group).await).await
     }
 
     /// Leaves the puts that failed in the group.
@@ -139,7 +139,7 @@ impl Importer<'_> {
                     skip(&mut self.counts.too_large, "the request is too large");
                 }
                 Err(status) => {
-                    failure.get_or_insert_with(|| asked.refused(&status));
+                    failure.get_or_insert_with(|| CliError::from(asked.refused(&status)));
                     group.push(put);
                 }
             }

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
+use outrigger_connect::prefix_end;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_text::lease_hex;
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::args::{DelArgs, GetArgs, KeyArgs, PutArgs, SortBy};
-use super::connect::Endpoints;
+use super::connect::{Endpoints, or_socket};
 use super::error::CliError;
 use crate::output::{Format, Output, insert_bytes};
 
@@ -35,19 +36,6 @@ pub(super) fn key_range(args: &KeyArgs) -> Result<(Bytes, Bytes), CliError> {
         (false, false, None) => Bytes::new(),
     };
     Ok((key, end))
-}
-
-/// The first key after all keys that begin with `prefix`: its last byte below 255 is incremented, and the rest is cut
-/// off.
-pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            return Bytes::from(end);
-        }
-    }
-    Bytes::from_static(NO_END)
 }
 
 pub(super) async fn get(endpoints: &Endpoints, args: GetArgs, output: &mut Output) -> Result<(), CliError> {
@@ -129,10 +117,10 @@ pub(super) async fn put(endpoints: &Endpoints, args: PutArgs, output: &mut Outpu
         let mut asked = endpoints.kv().await?;
         asked.within.answer(asked.client.put(request.clone())).await.map_err(|status| {
             let is_lease_gone = lease != 0 && status.code() == Code::NotFound;
-            if is_lease_gone { CliError::NoLease(lease_hex(lease)) } else { asked.refused(&status) }
+            if is_lease_gone { CliError::NoLease(lease_hex(lease)) } else { asked.refused(&status).into() }
         })
     };
-    let answer = endpoints.or_socket(send).await?.into_inner();
+    let answer = or_socket(endpoints, send).await?.into_inner();
     match output.format() {
         Format::Json => output.json(&json!({
             "header": header_json(answer.header.as_ref()),
@@ -265,11 +253,5 @@ mod tests {
             assert_eq!((got.0.as_ref(), got.1.as_ref()), (key, end), "{args:?}");
         }
         assert!(matches!(key_range(&keys("", None, false, false)), Err(CliError::Usage(_))));
-    }
-
-    #[test]
-    fn the_end_of_a_prefix_of_the_greatest_bytes_is_no_end() {
-        assert_eq!(prefix_end(b"a\xff\xff").as_ref(), b"b");
-        assert_eq!(prefix_end(b"\xff").as_ref(), NO_END);
     }
 }

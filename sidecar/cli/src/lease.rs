@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use outrigger_connect::{ConnectError, first_answer};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_text::lease_hex as hex;
-use pb::lease_client::LeaseClient;
 use serde_json::json;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::args::LeaseVerb;
-use super::client_port::ClientChannel;
 use super::connect::{Asked, Endpoints};
 use super::error::CliError;
 use super::kv::{header_json, lease_id};
@@ -65,7 +64,11 @@ async fn revoke(endpoints: &Endpoints, id: i64, output: &mut Output) -> Result<(
     let mut asked = endpoints.lease().await?;
     let answer = asked.within.answer(asked.client.lease_revoke(pb::LeaseRevokeRequest { id })).await;
     let answer = answer.map_err(|status| {
-        if status.code() == Code::NotFound { CliError::NoLease(hex(id)) } else { asked.refused(&status) }
+        if status.code() == Code::NotFound {
+            CliError::NoLease(hex(id))
+        } else {
+            asked.refused(&status).into()
+        }
     });
     let answer = answer?.into_inner();
     match output.format() {
@@ -86,13 +89,13 @@ async fn keep_alive(
     let mut was_renewed = false;
     loop {
         let mut renewed = renew(endpoints, id).await;
-        if renewed.as_ref().is_err_and(CliError::is_stale_token) {
+        if renewed.as_ref().is_err_and(|error| error.is_connect(ConnectError::is_stale_token)) {
             endpoints.forget_token();
             renewed = renew(endpoints, id).await;
         }
         let seconds = match renewed {
             Ok(seconds) => seconds,
-            Err(error) if was_renewed && !error.is_denied() => {
+            Err(error) if was_renewed && !error.is_connect(ConnectError::is_denied) => {
                 note(&format!("not renewed, trying again: {error}"));
                 tokio::time::sleep(RETRY_AFTER).await;
                 continue;
@@ -121,15 +124,6 @@ async fn renew(endpoints: &Endpoints, id: i64) -> Result<i64, CliError> {
     let Asked { client, within, .. } = &mut asked;
     let renewed = within.answer(first_answer(client, id)).await;
     Ok(renewed.map_err(|status| asked.refused_read(&status))?.ttl)
-}
-
-pub(super) async fn first_answer(
-    client: &mut LeaseClient<ClientChannel>,
-    id: i64,
-) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    let request = futures::stream::iter([pb::LeaseKeepAliveRequest { id }]);
-    let mut answers = client.lease_keep_alive(request).await?.into_inner();
-    answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))
 }
 
 async fn time_to_live(

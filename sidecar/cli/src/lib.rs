@@ -9,12 +9,10 @@ mod app_version;
 mod args;
 mod backup;
 mod certs;
-mod client_port;
 mod connect;
 mod elect;
 mod error;
 mod export;
-mod failover;
 mod files;
 mod import;
 mod kv;
@@ -42,17 +40,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 pub use args::Cli;
+use args::endpoints::EndpointArgs;
 use args::{AskVerb, LostVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
 use clap::CommandFactory as _;
-use connect::Endpoints;
+use connect::{Endpoints, or_socket};
 use error::CliError;
 use output::{Output, complain};
+use outrigger_connect::{ConnectError, default_to_etcdctl};
 use outrigger_restore::RestoreError;
 
 /// Does what the command line says.
 #[must_use]
 pub fn main(cli: Cli) -> ExitCode {
-    let Cli { mut endpoints, format, verb } = cli;
+    let Cli { endpoints, format, verb } = cli;
     let done = match verb {
         Verb::Run(args) => run::run(&args),
         Verb::Certs { dir, members } => certs::create(&dir, &members, &mut Output::stdout(format)),
@@ -63,22 +63,7 @@ pub fn main(cli: Cli) -> ExitCode {
             Err(error) => Err(error),
         },
         Verb::ElectHook(verb) => elect::hook(verb).map_err(CliError::Elect),
-        Verb::Ask(verb) => {
-            let mut output = Output::stdout(format);
-            // `run` reads the same variable, so that a command in its container needs no address.
-            let data_dir = std::env::var_os("OUTRIGGER_DATA_DIR").map(PathBuf::from);
-            let completed = if verb.uses_client_port() {
-                // In a member's own container, that member remains the default.
-                let list = std::env::var("ETCDCTL_ENDPOINTS").ok().filter(|_| data_dir.is_none());
-                connect::default_to_etcdctl(&mut endpoints, list.as_deref())
-                    .and_then(|()| endpoints.client.ask_password().map_err(CliError::Usage))
-            } else {
-                Ok(())
-            };
-            completed
-                .and_then(|()| Endpoints::new(&endpoints, data_dir.as_deref()))
-                .and_then(|endpoints| block_on(dispatch(&endpoints, verb, &mut output)))
-        }
+        Verb::Ask(verb) => ask(endpoints, verb, &mut Output::stdout(format)),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -93,6 +78,20 @@ pub fn main(cli: Cli) -> ExitCode {
             ExitCode::from(error.exit_code())
         }
     }
+}
+
+fn ask(flags: EndpointArgs, verb: AskVerb, output: &mut Output) -> Result<(), CliError> {
+    let mut options = flags.options()?;
+    // `run` reads the same variable, so that a command in its container needs no address.
+    let data_dir = std::env::var_os("OUTRIGGER_DATA_DIR").map(PathBuf::from);
+    if verb.uses_client_port() {
+        // In a member's own container, that member remains the default.
+        let list = std::env::var("ETCDCTL_ENDPOINTS").ok().filter(|_| data_dir.is_none());
+        default_to_etcdctl(&mut options, list.as_deref())?;
+        connect::ask_password(&mut options.client)?;
+    }
+    let endpoints = Endpoints::new(&options, data_dir.as_deref())?;
+    block_on(dispatch(&endpoints, verb, output))
 }
 
 fn completion(shell: clap_complete::Shell) -> Result<(), CliError> {
@@ -115,8 +114,8 @@ async fn dispatch(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> 
     }
     let uses_client_port = verb.uses_client_port();
     match execute(endpoints, verb, output).await {
-        Err(error) if uses_client_port && error.is_transport() => {
-            Err(endpoints.diagnose().await.unwrap_or(error))
+        Err(error) if uses_client_port && error.is_connect(ConnectError::is_transport) => {
+            Err(endpoints.diagnose().await.map_or(error, CliError::Connect))
         }
         done => done,
     }
@@ -126,23 +125,25 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
     match verb {
         AskVerb::Status => status::show(endpoints, output).await,
         AskVerb::Get(args) => {
-            endpoints.or_socket(async || kv::get(endpoints, args.clone(), output).await).await
+            or_socket(endpoints, async || kv::get(endpoints, args.clone(), output).await).await
         }
         AskVerb::Put(args) => kv::put(endpoints, args, output).await,
         AskVerb::Del(args) => {
-            endpoints.or_socket(async || kv::del(endpoints, args.clone(), output).await).await
+            or_socket(endpoints, async || kv::del(endpoints, args.clone(), output).await).await
         }
         AskVerb::Import(args) => import::import(endpoints, &args, output).await,
         AskVerb::Files(verb) => files::run(endpoints, verb, output).await,
         AskVerb::Watch(args) => watch::watch(endpoints, args, output).await,
         AskVerb::Txn(args) => txn::run(endpoints, args, output).await,
         AskVerb::Compaction { revision } => {
-            endpoints.or_socket(async || kv::compact(endpoints, revision, output).await).await
+            or_socket(endpoints, async || kv::compact(endpoints, revision, output).await).await
         }
         AskVerb::Lease(verb) => {
-            endpoints.or_socket(async || lease::run(endpoints, verb.clone(), output).await).await
+            or_socket(endpoints, async || lease::run(endpoints, verb.clone(), output).await).await
         }
-        AskVerb::Alarm(verb) => endpoints.or_socket(async || alarm::run(endpoints, verb, output).await).await,
+        AskVerb::Alarm(verb) => {
+            or_socket(endpoints, async || alarm::run(endpoints, verb, output).await).await
+        }
         AskVerb::Member(MemberVerb::List) => member::list(endpoints, output).await,
         AskVerb::Member(MemberVerb::Remove { member }) => member::remove(endpoints, &member, output).await,
         AskVerb::Member(MemberVerb::Transfer { to }) => {

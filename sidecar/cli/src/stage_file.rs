@@ -3,24 +3,16 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
-use std::sync::Arc;
 
+use outrigger_connect::transmit;
 use outrigger_etcd_file as etcd_file;
-use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged, StatusRequest};
-use outrigger_text::Progress;
 use serde_json::json;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 
 use super::args::StageFileArgs;
-use super::connect::{Asked, Endpoints};
+use super::connect::Endpoints;
 use super::error::CliError;
 use crate::output::{Format, Output};
-
-/// A message's part of the file: the protocol allows 1 MiB.
-const CHUNK_BYTES: u64 = 256 << 10;
 
 pub(super) async fn stage(
     endpoints: &Endpoints,
@@ -49,37 +41,6 @@ pub(super) async fn stage(
         }
     }
     Ok(())
-}
-
-/// Sends a file to a member with an empty disk; `first` says what comes, and `from` is what errors call it.
-pub(super) async fn transmit(
-    mut asked: Asked<AdminClient<Channel>>,
-    first: StageRequest,
-    (mut file, from): (impl Read + Send + 'static, &Path),
-) -> Result<Staged, CliError> {
-    let failed = |source| CliError::File { path: from.to_owned(), done: "read", source };
-    let (requests, taken) = mpsc::channel(2);
-    let start = if first.migration.is_some() { Progress::always } else { Progress::start };
-    let progress = Arc::new(start("Staging the snapshot"));
-    progress.set_total(first.total_bytes);
-    let sent = Arc::clone(&progress);
-    let read = tokio::task::spawn_blocking(move || {
-        let mut request = first;
-        // The member has ended the call: its answer says why.
-        while requests.blocking_send(request).is_ok() {
-            let mut chunk = Vec::new();
-            if Read::by_ref(&mut file).take(CHUNK_BYTES).read_to_end(&mut chunk)? == 0 {
-                break;
-            }
-            sent.add(chunk.len());
-            request = StageRequest { chunk: chunk.into(), ..StageRequest::default() };
-        }
-        Ok(())
-    });
-    let answer = asked.within.answer(asked.client.stage(ReceiverStream::new(taken))).await;
-    read.await.map_err(io::Error::from).flatten().map_err(failed)?;
-    let answer = answer.map_err(|status| asked.refused(&status))?.into_inner();
-    Ok(answer.staged.unwrap_or_default())
 }
 
 /// A file that is to be sent.

@@ -121,7 +121,7 @@ async fn command(flags: &[String], words: &[&str]) -> Result<String, CliError> {
     let captured = Captured::default();
     let mut output = captured.output(cli.format);
     let Verb::Ask(verb) = cli.verb else { panic!("not a command against a member") };
-    dispatch(&Endpoints::new(&cli.endpoints, None)?, verb, &mut output).await?;
+    dispatch(&Endpoints::new(&cli.endpoints.options()?, None)?, verb, &mut output).await?;
     Ok(captured.text())
 }
 

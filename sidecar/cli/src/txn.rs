@@ -5,7 +5,7 @@ use pb::response_op::Response;
 use serde_json::{Value, json};
 
 use super::args::TxnArgs;
-use super::connect::Endpoints;
+use super::connect::{Endpoints, or_socket};
 use super::error::CliError;
 use super::{kv, txn_syntax};
 use crate::output::{Format, Output};
@@ -23,9 +23,13 @@ pub(super) async fn run(endpoints: &Endpoints, args: TxnArgs, output: &mut Outpu
     let request = txn_syntax::parse(&text).map_err(|error| CliError::Usage(error.to_string()))?;
     let send = async || {
         let mut asked = endpoints.kv().await?;
-        asked.within.answer(asked.client.txn(request.clone())).await.map_err(|status| asked.refused(&status))
+        asked
+            .within
+            .answer(asked.client.txn(request.clone()))
+            .await
+            .map_err(|status| asked.refused(&status).into())
     };
-    let answer = endpoints.or_socket(send).await?.into_inner();
+    let answer = or_socket(endpoints, send).await?.into_inner();
     match output.format() {
         Format::Json => output.json(&txn_json(&answer))?,
         Format::Table => print(&answer, output)?,

@@ -8,6 +8,7 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use outrigger_connect::{ClientChannel, ConnectError};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_text::error_chain;
 use pb::watch_client::WatchClient;
@@ -18,8 +19,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
 use super::args::WatchArgs;
-use super::client_port::ClientChannel;
-use super::connect::{Asked, Endpoints};
+use super::connect::{Asked, Endpoints, or_socket};
 use super::error::CliError;
 use super::kv::key_range;
 use crate::output::{Output, note};
@@ -45,7 +45,7 @@ pub(super) async fn watch(
     };
     let mut watch = Watch { endpoints, create, position: Position::new(args.rev) };
     tokio::select! {
-        ended = endpoints.or_socket(async || watch.run(output).await) => ended,
+        ended = or_socket(endpoints, async || watch.run(output).await) => ended,
         _ = tokio::signal::ctrl_c() => Ok(()),
         () = output_closed() => Ok(()),
     }
@@ -63,7 +63,11 @@ pub(super) async fn output_closed() {
 
 /// Why a running watch was interrupted; what to do about it is to wait, whatever the error advises elsewhere.
 fn reason(error: &CliError) -> String {
-    if let CliError::Refused { text, .. } = error { text.clone() } else { error_chain(error) }
+    if let CliError::Connect(ConnectError::Refused { text, .. }) = error {
+        text.clone()
+    } else {
+        error_chain(error)
+    }
 }
 
 /// Why a stream of responses ended.
@@ -86,8 +90,16 @@ impl Watch<'_> {
         let mut told = None;
         loop {
             let error = match self.follow(output, &mut told).await {
-                Ended::Interrupted(error) if self.position.has_begun() && !error.is_denied() => error,
-                Ended::Finally(error) if self.position.has_begun() && error.is_stale_token() => error,
+                Ended::Interrupted(error)
+                    if self.position.has_begun() && !error.is_connect(ConnectError::is_denied) =>
+                {
+                    error
+                }
+                Ended::Finally(error)
+                    if self.position.has_begun() && error.is_connect(ConnectError::is_stale_token) =>
+                {
+                    error
+                }
                 Ended::Interrupted(error) | Ended::Finally(error) => return Err(error),
             };
             // The token may have expired since the watch began.
@@ -106,9 +118,10 @@ impl Watch<'_> {
     async fn follow(&mut self, output: &mut Output, told: &mut Option<String>) -> Ended {
         let mut asked = match self.endpoints.watch().await {
             Ok(asked) => asked,
-            Err(error) => return Ended::Interrupted(error),
+            Err(error) => return Ended::Interrupted(error.into()),
         };
-        let interrupted = |asked: &Asked<_>, status: &Status| Ended::Interrupted(asked.refused_read(status));
+        let interrupted =
+            |asked: &Asked<_>, status: &Status| Ended::Interrupted(asked.refused_read(status).into());
         let within = asked.within;
         let (mut responses, first) = match within.answer(self.begin(&mut asked.client)).await {
             Ok(begun) => begun,

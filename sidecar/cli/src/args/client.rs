@@ -7,6 +7,7 @@ use std::fmt;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
+use outrigger_connect::ClientOptions;
 
 /// The help's heading for these flags.
 const HEADING: &str = "TLS and authentication on the client port";
@@ -43,10 +44,6 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "PASSWORD", global = true, help_heading = HEADING, allow_hyphen_values = true)]
     #[arg(env = "ETCDCTL_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
-
-    /// The contents of files that are on another machine, by the name that stands for their path.
-    #[arg(skip)]
-    pub(crate) files: BTreeMap<String, Vec<u8>>,
 }
 
 impl fmt::Debug for ClientArgs {
@@ -58,29 +55,10 @@ impl fmt::Debug for ClientArgs {
     }
 }
 
-impl ClientArgs {
-    /// The user, and the password if one is given.
-    pub(crate) fn credentials(&self) -> Option<(&str, Option<&str>)> {
-        let user = given(self.user.as_ref())?;
-        Some(match (given(self.password.as_ref()), user.split_once(':')) {
-            (Some(password), _) => (user, Some(password)),
-            (None, Some((name, password))) => (name, Some(password)),
-            (None, None) => (user, None),
-        })
-    }
-
-    /// Reads the password from standard input if there is a user without one.
-    pub(crate) fn ask_password(&mut self) -> Result<(), String> {
-        if let Some((user, None)) = self.credentials() {
-            self.password = Some(outrigger_text::read_password(user)?);
-        }
-        Ok(())
-    }
-
-    /// The user and password to authenticate with. As in etcdctl, there are none if either is empty.
-    pub(crate) fn login(&self) -> Option<(&str, &str)> {
-        let (name, password) = self.credentials()?;
-        Some((name, password?)).filter(|(name, password)| !name.is_empty() && !password.is_empty())
+impl From<ClientArgs> for ClientOptions {
+    fn from(args: ClientArgs) -> Self {
+        let ClientArgs { cacert, cert, cert_key, insecure_skip_tls_verify, user, password } = args;
+        Self { cacert, cert, cert_key, insecure_skip_tls_verify, user, password, files: BTreeMap::new() }
     }
 }
 
@@ -109,11 +87,6 @@ impl TypedValueParser for FileName {
     }
 }
 
-/// As for etcdctl, an empty value counts as absent.
-pub(crate) fn given(value: Option<&String>) -> Option<&str> {
-    value.map(String::as_str).filter(|value| !value.is_empty())
-}
-
 /// Keeps the global `--key` out of a command whose subcommands have their own: clap does not pass a global flag down
 /// where its id is taken.
 pub(super) fn without_key_flag() -> Arg {
@@ -125,26 +98,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_is_split_as_etcdctl_splits_it() {
-        for (user, password, expected) in [
-            ("", "secret", None),
-            ("app", "", Some(("app", None))),
-            ("app:se:cret", "", Some(("app", Some("se:cret")))),
-            ("ns:app", "secret", Some(("ns:app", Some("secret")))),
-        ] {
-            let args =
-                ClientArgs { user: Some(user.into()), password: Some(password.into()), ..<_>::default() };
-            assert_eq!(args.credentials(), expected);
-            assert!(!format!("{args:?}").contains("cret"));
-        }
-    }
-
-    #[test]
-    fn an_empty_name_or_password_does_not_authenticate() {
-        for (user, expected) in [(":", None), ("app:", None), (":pw", None), ("app:pw", Some(("app", "pw")))]
-        {
-            assert_eq!(ClientArgs { user: Some(user.into()), ..<_>::default() }.login(), expected, "{user}");
-        }
+    fn a_password_is_not_printed() {
+        let args =
+            ClientArgs { user: Some("app:secret".into()), password: Some("secret".into()), ..<_>::default() };
+        assert!(!format!("{args:?}").contains("secret"));
     }
 
     #[test]

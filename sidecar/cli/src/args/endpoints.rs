@@ -3,8 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use outrigger_connect::Options;
+use outrigger_settings::parse;
 
 use super::client::ClientArgs;
+use crate::error::CliError;
 
 /// The help's heading for the options that every command but `run` uses.
 pub(super) const ASKING: &str = "Asking a member";
@@ -39,4 +42,14 @@ pub(crate) struct EndpointArgs {
 
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+impl EndpointArgs {
+    pub(crate) fn options(self) -> Result<Options, CliError> {
+        let Self { endpoint, admin_endpoint, tls_dir, tls_name, timeout, client } = self;
+        let timeout = parse::duration(&timeout).map_err(|found| {
+            CliError::Usage(format!("--timeout {timeout:?}: {}; {}", found.problem, found.fix))
+        })?;
+        Ok(Options { endpoint, admin_endpoint, tls_dir, tls_name, timeout, client: client.into() })
+    }
 }

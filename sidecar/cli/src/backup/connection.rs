@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
+use outrigger_connect::{ConnectError, transmit};
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{
     ArchiveStatus, ReadLogRequest, ReadLogResponse, SnapshotRequest, StageRequest, Staged, StatusRequest,
@@ -18,26 +19,33 @@ use tonic::transport::Channel;
 
 use crate::connect::{Asked, Endpoints};
 use crate::error::CliError;
-use crate::{snapshot, stage_file};
+use crate::snapshot;
 
-impl Connector for Endpoints {
+/// The members that a command reaches through its endpoints.
+#[derive(Debug)]
+pub(super) struct Members<'a>(pub(super) &'a Endpoints);
+
+struct Member(Asked<AdminClient<Channel>>);
+
+impl Connector for Members<'_> {
     fn connect<'a>(
         &'a self,
         address: &'a str,
         timeout: Option<Duration>,
     ) -> Pending<'a, Box<dyn Connection>> {
         Box::pin(async move {
-            let asked: Box<dyn Connection> = Box::new(self.member(address, timeout).await.map_err(failed)?);
+            let asked: Box<dyn Connection> =
+                Box::new(Member(self.0.member(address, timeout).await.map_err(failed)?));
             Ok(asked)
         })
     }
 }
 
-impl Connection for Asked<AdminClient<Channel>> {
+impl Connection for Member {
     fn status(&mut self) -> Pending<'_, StatusResponse> {
         Box::pin(async move {
-            let answer = self.within.answer(self.client.status(StatusRequest {})).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| failed(self.refused_read(&status)))
+            let answer = self.0.within.answer(self.0.client.status(StatusRequest {})).await;
+            answer.map(tonic::Response::into_inner).map_err(|status| failed(self.0.refused_read(&status)))
         })
     }
 
@@ -47,43 +55,48 @@ impl Connection for Asked<AdminClient<Channel>> {
         request: SnapshotRequest,
         to: &'a Path,
     ) -> Pending<'a, ()> {
-        Box::pin(async move { snapshot::receive(self, content, request, to).await.map(drop).map_err(failed) })
+        Box::pin(async move {
+            snapshot::receive(&mut self.0, content, request, to).await.map(drop).map_err(failed)
+        })
     }
 
     fn stage(self: Box<Self>, first: StageRequest, from: &Path) -> Pending<'_, Staged> {
         Box::pin(async move {
             let unreadable = |source| RestoreError::File { path: from.to_owned(), done: "read", source };
             let file = File::open(from).map_err(unreadable)?;
-            stage_file::transmit(*self, first, (file, from)).await.map_err(failed)
+            transmit(self.0, first, (file, from)).await.map_err(failed)
         })
     }
 
     fn read_log(&mut self, request: ReadLogRequest) -> Pending<'_, ReadLogResponse> {
         Box::pin(async move {
-            let mut client = self.client.clone().max_decoding_message_size(2 * MAX_REQUEST_BYTES);
-            let answer = self.within.answer(client.read_log(request)).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| failed(self.refused_read(&status)))
+            let mut client = self.0.client.clone().max_decoding_message_size(2 * MAX_REQUEST_BYTES);
+            let answer = self.0.within.answer(client.read_log(request)).await;
+            answer.map(tonic::Response::into_inner).map_err(|status| failed(self.0.refused_read(&status)))
         })
     }
 
     fn report_archive(&mut self, status: ArchiveStatus) -> Pending<'_, ()> {
         Box::pin(async move {
-            let answer = self.within.answer(self.client.report_archive(status)).await;
-            answer.map(drop).map_err(|status| failed(self.refused(&status)))
+            let answer = self.0.within.answer(self.0.client.report_archive(status)).await;
+            answer.map(drop).map_err(|status| failed(self.0.refused(&status)))
         })
     }
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "`is_temporary` decides for every variant")]
-fn failed(error: CliError) -> RestoreError {
+fn failed(error: impl Into<CliError>) -> RestoreError {
+    let error = error.into();
     // The local file has failed, not the member.
     if let CliError::Restore(error) = error {
         return error;
     }
     let kind = match &error {
         error if error.is_temporary() => MemberErrorKind::Temporary,
-        CliError::Certificates { .. } => MemberErrorKind::Certificate,
-        CliError::Refused { code: Code::OutOfRange, .. } => MemberErrorKind::OutOfRange,
+        CliError::Connect(ConnectError::Certificates { .. }) => MemberErrorKind::Certificate,
+        CliError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. }) => {
+            MemberErrorKind::OutOfRange
+        }
         _ => MemberErrorKind::Permanent,
     };
     RestoreError::Member(MemberError { kind, error: Box::new(error) })
@@ -100,7 +113,7 @@ mod tests {
 
     #[test]
     fn an_error_keeps_its_message_and_exit_code_on_the_way_through_a_backup() {
-        let refused = |status: Status| CliError::refused("a:2380", &status, false);
+        let refused = |status: Status| CliError::from(ConnectError::refused("a:2380", &status, false));
         let file = CliError::File { path: "a.db".into(), done: "read", source: io::Error::other("gone") };
         for (error, expected) in [
             (refused(Status::unavailable("no leader")), Some(MemberErrorKind::Temporary)),

@@ -3,6 +3,7 @@
 use std::io;
 
 use outrigger_backup::archive::time_text;
+use outrigger_connect::prefix_end;
 use outrigger_core::mvcc::{KeyRange, KeyValue};
 use outrigger_files::Keys;
 use outrigger_restore::{Extracted, Summary};
@@ -14,7 +15,6 @@ use crate::args::archive::ExtractArgs;
 use crate::args::files::ExtractFilesArgs;
 use crate::error::CliError;
 use crate::files::Export;
-use crate::kv::prefix_end;
 use crate::output::{Output, insert_bytes, note};
 
 pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(), CliError> {

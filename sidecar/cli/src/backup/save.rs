@@ -9,6 +9,7 @@ use outrigger_server::config::LogFormat;
 use outrigger_server::process::stop_signal::told_to_stop;
 use outrigger_settings::job::Saved;
 
+use super::connection::Members;
 use super::report::Report;
 use super::store::{self, JOB_CONNECT_RETRY};
 use super::terminal::Terminal;
@@ -78,7 +79,7 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
         window_days: args.window_days,
         reporter: &Terminal,
     };
-    let saved = outrigger_restore::save(endpoints, &options).await?;
+    let saved = outrigger_restore::save(&Members(endpoints), &options).await?;
     Ok(saved)
 }
 
@@ -106,7 +107,7 @@ pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result
     let stop = async {
         told_to_stop(false).await.ok();
     };
-    outrigger_restore::archive(&endpoints, options, Box::pin(stop)).await?;
+    outrigger_restore::archive(&Members(&endpoints), options, Box::pin(stop)).await?;
     Ok(())
 }
 
@@ -116,5 +117,5 @@ fn allows_plaintext(encrypt: &EncryptArgs, kubernetes_id: Option<&str>) -> bool 
 }
 
 fn addresses(members: &[String]) -> Result<Vec<String>, CliError> {
-    members.iter().map(|member| connect::address("--members", member)).collect()
+    members.iter().map(|member| Ok(connect::address("--members", member)?)).collect()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _};
+use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints, first_answer, prefix_end};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_settings::singleton::{KEY_SUFFIX, Phase};
@@ -25,10 +26,7 @@ use tonic::{Code, Status};
 use super::state::{Leadership, Standing, State};
 use super::{log, now, processes};
 use crate::args::elect::ElectArgs;
-use crate::client_port::ClientChannel;
-use crate::connect::{Asked, Endpoints};
 use crate::error::CliError;
-use crate::{kv, lease};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -88,16 +86,14 @@ impl<'a> Candidate<'a> {
     }
 
     /// Keeps the standing up to date. Returns only if the first registration is refused for good.
-    pub(super) async fn campaign(&mut self) -> CliError {
+    pub(super) async fn campaign(&mut self) -> ConnectError {
         loop {
             let Err(mut error) = self.serve_connection().await;
             let is_refused = error.is_denied() || error.lacks_permission();
             self.fit_remedy(&mut error);
             if matches!(self.state.borrow().standing, Standing::Outside(_)) {
                 // In a pod the startup probe reports the error, and a RaftUser may still be on its way.
-                if self.args.socket.is_none()
-                    && (is_refused || matches!(error, CliError::Usage(_) | CliError::ClientTls(_)))
-                {
+                if self.args.socket.is_none() && (is_refused || error.is_local()) {
                     return error;
                 }
                 self.publish(Standing::Outside(error.to_string()));
@@ -158,16 +154,16 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    async fn connect(&self) -> Result<Asked<ClientChannel>, CliError> {
-        let silent = || CliError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
+    async fn connect(&self) -> Result<Asked<ClientChannel>, ConnectError> {
+        let silent = || ConnectError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
         let connecting = self.endpoints.first().ok_or_else(silent)?.client_port(|channel| channel);
         timeout(self.base_ttl / 4, connecting).await.map_err(|_| silent())?
     }
 
     /// The usual remedies are to retry, or flags that have no effect here or that a pod cannot set.
-    fn fit_remedy(&self, error: &mut CliError) {
+    fn fit_remedy(&self, error: &mut ConnectError) {
         let needs_local_user = self.args.socket.is_some() && error.lacks_permission();
-        if let CliError::Refused { code, hint, .. } = error {
+        if let ConnectError::Refused { code, hint, .. } = error {
             if needs_local_user {
                 *hint = "; set spec.auth.localUser to a user that may read and write the election's keys";
             } else if matches!(code, Code::DeadlineExceeded | Code::Unavailable) {
@@ -176,14 +172,14 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    fn turn_from(&mut self, error: &CliError) {
+    fn turn_from(&mut self, error: &ConnectError) {
         if error.is_stale_token() {
             self.endpoints.iter().for_each(Endpoints::forget_token);
         }
         self.endpoints.rotate_left(1);
     }
 
-    async fn serve_connection(&mut self) -> Result<Infallible, CliError> {
+    async fn serve_connection(&mut self) -> Result<Infallible, ConnectError> {
         let asked = self.connect().await?;
         let (mut changes, mut states) = (self.changes(&asked.client), self.state.subscribe());
         loop {
@@ -220,7 +216,7 @@ impl<'a> Candidate<'a> {
         let key = Bytes::from(format!("{}/", self.args.name));
         let (sort_target, sort_order) = (SortTarget::Create.into(), SortOrder::Ascend.into());
         pb::RangeRequest {
-            range_end: kv::prefix_end(&key),
+            range_end: prefix_end(&key),
             key,
             limit: 1,
             sort_target,
@@ -257,7 +253,7 @@ impl<'a> Candidate<'a> {
         let (Some(own), Some(leader)) = (found.next().flatten(), found.next().flatten()) else {
             return Err(self.lost());
         };
-        if lease::first_answer(&mut LeaseClient::new(channel.clone()), own.lease).await?.ttl <= 0 {
+        if first_answer(&mut LeaseClient::new(channel.clone()), own.lease).await?.ttl <= 0 {
             return Err(self.lost());
         }
         self.state.send_modify(|state| {

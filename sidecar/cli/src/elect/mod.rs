@@ -54,9 +54,10 @@ pub(super) async fn elect(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, C
     code
 }
 
-async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
-    connect::default_to_etcdctl(&mut flags, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
-    flags.client.ask_password().map_err(CliError::Usage)?;
+async fn take_part(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
+    let mut flags = flags.options()?;
+    outrigger_connect::default_to_etcdctl(&mut flags, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
+    connect::ask_password(&mut flags.client)?;
     let is_in_pod = args.socket.is_some();
     let container = if is_in_pod { container().map_err(CliError::Elect)? } else { None };
     let limit = cpu::Limit::own();
@@ -84,7 +85,7 @@ async fn take_part(mut flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliE
     }
     loop {
         let end = tokio::select! {
-            refused = candidate.campaign() => return Err(refused),
+            refused = candidate.campaign() => return Err(refused.into()),
             end = supervisor.run_once() => end,
             Some(never) = OptionFuture::from(files.as_ref().map(|files| files.keep_observing())) => match never {},
         };

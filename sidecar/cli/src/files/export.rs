@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use outrigger_backup::archive::time_text;
+use outrigger_connect::ConnectError;
 use outrigger_files::{Head, Keys};
 use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Store, give_up_after};
 use serde_json::json;
@@ -105,8 +106,11 @@ pub(super) async fn export(endpoints: &Endpoints, args: &ExportArgs, revision: i
         }
         Err(error) => {
             let error = failed(error);
-            let is_future =
-                revision > 0 && matches!(error, CliError::Refused { code: tonic::Code::OutOfRange, .. });
+            let is_future = revision > 0
+                && matches!(
+                    error,
+                    CliError::Connect(ConnectError::Refused { code: tonic::Code::OutOfRange, .. })
+                );
             let remedy =
                 format!("--rev {revision} is in the future: `outrigger files status` shows the last change");
             Err(if is_future { CliError::Usage(remedy) } else { error })

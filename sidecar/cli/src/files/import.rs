@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use outrigger_capture::Capture;
+use outrigger_connect::first_answer;
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
@@ -16,7 +17,6 @@ use super::{archive, failed, ignore, source};
 use crate::args::files::ImportArgs;
 use crate::connect::Endpoints;
 use crate::error::CliError;
-use crate::lease;
 use crate::output::{Output, note};
 
 /// If the import is killed, the program stays down for this long.
@@ -116,9 +116,7 @@ fn keep_alive(mut members: Members, lease: i64) -> Result<(), CliError> {
                 // If the lease expires, the next transaction fails.
                 drop(
                     members
-                        .call(async |channel| {
-                            lease::first_answer(&mut LeaseClient::new(channel), lease).await
-                        })
+                        .call(async |channel| first_answer(&mut LeaseClient::new(channel), lease).await)
                         .await,
                 );
             }

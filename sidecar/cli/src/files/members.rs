@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
+use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_replicator::{Failure, FailureKind, FilesError, Keyspace};
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
 use tonic::{Code, Status, Streaming};
-
-use crate::client_port::ClientChannel;
-use crate::connect::{Asked, Endpoints};
-use crate::error::CliError;
 
 /// A member that hangs must leave time to turn to another one. It doubles with each failure in a row, up to `--timeout`.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +46,8 @@ impl Members {
                     .ok()
                     .transpose()?;
             }
-            let silent = || CliError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
+            let silent =
+                || ConnectError::NoEndpoint { problems: vec!["the connection timed out".to_owned()] };
             let connection = self.connection.as_ref().ok_or_else(silent)?;
             let response = tokio::time::timeout(timeout, request(connection.client.clone()));
             connection.read(async { response.await.unwrap_or_else(|_| Err(late())) }).await
@@ -66,12 +64,12 @@ impl Members {
         let part = tokio::time::timeout(PART_TIMEOUT, parts.message()).await.unwrap_or_else(late);
         let error = |status: Status| match &self.connection {
             Some(connection) => connection.refused_read(&status),
-            None => CliError::NoEndpoint { problems: vec![status.message().to_owned()] },
+            None => ConnectError::NoEndpoint { problems: vec![status.message().to_owned()] },
         };
         part.map_err(error).map_err(|error| self.turn_from(error))
     }
 
-    fn turn_from(&mut self, error: CliError) -> Failure {
+    fn turn_from(&mut self, error: ConnectError) -> Failure {
         if error.is_stale_token() {
             self.endpoints.iter().for_each(Endpoints::forget_token);
         }
@@ -82,7 +80,7 @@ impl Members {
             FailureKind::Temporary
         } else if error.is_denied() {
             FailureKind::Denied
-        } else if matches!(&error, CliError::Refused { code: Code::OutOfRange, text, .. } if text.contains("compacted"))
+        } else if matches!(&error, ConnectError::Refused { code: Code::OutOfRange, text, .. } if text.contains("compacted"))
         {
             FailureKind::Compacted
         } else {

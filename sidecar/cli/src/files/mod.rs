@@ -77,5 +77,8 @@ fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {
 fn failed(error: impl Into<FilesError>) -> CliError {
     let error = error.into();
     let FilesError::Cluster(failure) = error else { return CliError::Files(error) };
-    failure.error.downcast().map_or_else(|other| CliError::Incomplete(other.to_string()), |own| *own)
+    failure
+        .error
+        .downcast()
+        .map_or_else(|other| CliError::Incomplete(other.to_string()), |own| CliError::Connect(*own))
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use outrigger_connect::ConnectError;
 use outrigger_core::mvcc::MAX_AMENDED_KEYS;
 use outrigger_proto::Message as _;
 use outrigger_proto::etcdserverpb::RangeRequest;
@@ -96,7 +97,7 @@ impl CatchUp<'_> {
         let mut events = self.etcd.events_from(after + 1).await?;
         // An etcd that has compacted exactly this revision may have dropped its deletions without saying so.
         let is_readable = RangeRequest { key: NO_BOUND, revision: after, count_only: true, ..<_>::default() };
-        if let Err(CliError::Refused { code: tonic::Code::OutOfRange, .. }) =
+        if let Err(CliError::Connect(ConnectError::Refused { code: tonic::Code::OutOfRange, .. })) =
             self.etcd.range(is_readable).await
         {
             return Ok(false);

@@ -2,6 +2,7 @@
 //!
 //! Copying only the later events is right only then. Without that proof, all keys are compared again.
 
+use outrigger_connect::ConnectError;
 use outrigger_proto::migration::History;
 use tonic::Code;
 
@@ -16,7 +17,7 @@ pub(super) async fn up_to(source: &Endpoints, revision: i64) -> Result<Option<Hi
         Ok(found) => {
             Ok(Some(History { revision, compact_revision: found.compact_revision, hash: found.hash }))
         }
-        Err(CliError::Refused { code: Code::OutOfRange, .. }) => Ok(None),
+        Err(CliError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. })) => Ok(None),
         Err(error) => Err(error),
     }
 }

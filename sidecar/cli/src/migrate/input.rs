@@ -2,15 +2,14 @@
 
 use std::io;
 
+use outrigger_connect::{ClientOptions, Options, default_to_etcdctl};
 use outrigger_settings::migrate::{Input, Managed};
 
-use crate::args::client::ClientArgs;
-use crate::args::endpoints::EndpointArgs;
-use crate::connect::default_to_etcdctl;
+use crate::connect::ask_password;
 use crate::error::CliError;
 use crate::output::note;
 
-pub(super) fn from_user(args: &mut EndpointArgs) -> Result<(), CliError> {
+pub(super) fn from_user(args: &mut Options) -> Result<(), CliError> {
     args.admin_endpoint = None;
     default_to_etcdctl(args, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
     if args.endpoint.is_empty() {
@@ -18,10 +17,10 @@ pub(super) fn from_user(args: &mut EndpointArgs) -> Result<(), CliError> {
             "name the etcd to copy with --endpoints or ETCDCTL_ENDPOINTS".to_owned(),
         ));
     }
-    args.client.ask_password().map_err(CliError::Usage)
+    ask_password(&mut args.client)
 }
 
-pub(super) fn from_plugin(args: &mut EndpointArgs) -> Result<Managed, CliError> {
+pub(super) fn from_plugin(args: &mut Options) -> Result<Managed, CliError> {
     let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     let Input { cacert, cert, key, insecure_skip_tls_verify, user, password, managed } =
         serde_json::from_str(&line).map_err(|_| {
@@ -33,7 +32,7 @@ pub(super) fn from_plugin(args: &mut EndpointArgs) -> Result<Managed, CliError> 
             files.insert(flag.to_owned(), contents?);
             Some(flag.to_owned())
         });
-    args.client = ClientArgs { cacert, cert, cert_key, insecure_skip_tls_verify, user, password, files };
+    args.client = ClientOptions { cacert, cert, cert_key, insecure_skip_tls_verify, user, password, files };
     // An exec gets no signal when its client is interrupted, but its standard input ends.
     std::thread::spawn(|| {
         drop(io::copy(&mut io::stdin(), &mut io::sink()));

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use outrigger_connect::ConnectError;
 use outrigger_proto::etcdserverpb as pb;
 use tonic::Code;
 
@@ -186,8 +187,10 @@ struct Hash {
 async fn hash_of(member: &Store, revision: i64) -> Result<Option<Hash>, CliError> {
     let response = match member.hash(revision).await {
         // Before 3.6, etcd refuses to hash its compacted revision by number, even if that is the current one.
-        Err(CliError::Refused { code: Code::OutOfRange, .. }) => Some(member.hash(0).await?)
-            .filter(|now| now.header.is_some_and(|header| header.revision == revision)),
+        Err(CliError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. })) => {
+            Some(member.hash(0).await?)
+                .filter(|now| now.header.is_some_and(|header| header.revision == revision))
+        }
         response => Some(response?),
     };
     let version = member.status().await?.version;

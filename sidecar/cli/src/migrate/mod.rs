@@ -22,9 +22,9 @@ mod verify;
 
 use std::time::{Duration, Instant};
 
+use outrigger_connect::ConnectError;
 use outrigger_proto::migration::Record;
 use outrigger_proto::v1;
-use outrigger_server::net::admin_socket;
 use outrigger_settings::migrate::Managed;
 use outrigger_text::error_chain;
 use tonic::Code;
@@ -60,10 +60,11 @@ struct Migration<'a> {
 }
 
 pub(super) async fn migrate(
-    mut flags: EndpointArgs,
+    flags: EndpointArgs,
     args: &MigrateArgs,
     mut output: Output,
 ) -> Result<(), CliError> {
+    let mut flags = flags.options()?;
     let managed = if args.from_plugin {
         Some(input::from_plugin(&mut flags)?)
     } else if args.accept {
@@ -72,7 +73,7 @@ pub(super) async fn migrate(
         input::from_user(&mut flags).map(|()| None)?
     };
     let endpoints = Endpoints::new(&flags, None)?;
-    let target = Target(endpoints.on_socket(args.data_dir.join(admin_socket::NAME)));
+    let target = Target(endpoints.on_socket(&args.data_dir));
     let source = endpoints.clone();
     let mut migration =
         Migration { args, endpoints, source, target, managed, is_confirmed: args.yes, served_at: None };
@@ -124,10 +125,10 @@ impl Migration<'_> {
 
     /// Whether an election, the restart of a member or a compaction explains the error. An endpoint that never worked is a typo.
     fn may_pass(&self, error: &CliError) -> bool {
-        if error.is_transport() || error.is_stale_token() {
+        if error.is_connect(ConnectError::is_transport) || error.is_connect(ConnectError::is_stale_token) {
             return self.served_at.is_some();
         }
-        matches!(error, CliError::Refused { code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::OutOfRange, text, .. } if !text.contains("learner"))
+        matches!(error, CliError::Connect(ConnectError::Refused { code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::OutOfRange, text, .. }) if !text.contains("learner"))
     }
 
     /// Continues from where the new cluster stands. Returns `None` if nothing was copied.
@@ -188,31 +189,31 @@ impl Migration<'_> {
 
     /// Replaces the remedies that are meant for Outrigger's own members.
     async fn explain(&self, error: CliError) -> CliError {
-        if error.lacks_permission() {
+        if error.is_connect(ConnectError::lacks_permission) {
             return CliError::Incomplete("etcd has denied the request: pass --user, or --cert and --key, for a user with the role root".to_owned());
         }
-        if let CliError::Refused {
+        if let CliError::Connect(ConnectError::Refused {
             endpoint,
             text,
             code: Code::Unavailable | Code::FailedPrecondition,
             is_transport: false,
             ..
-        } = &error
+        }) = &error
             && !endpoint.starts_with("unix:")
         {
             return CliError::Incomplete(format!(
                 "{endpoint} responded: {text}\nCheck that --endpoints names a voter of the etcd to copy, and that it has a quorum (`etcdctl endpoint health`)."
             ));
         }
-        if !error.is_transport() {
+        if !error.is_connect(ConnectError::is_transport) {
             return error;
         }
         if let Some(tls) = self.source.diagnose().await {
-            return tls;
+            return tls.into();
         }
-        let cause = if let CliError::Unreachable { endpoint, source, .. } = &error {
+        let cause = if let CliError::Connect(ConnectError::Unreachable { endpoint, source, .. }) = &error {
             format!("cannot connect to {endpoint}: {}", error_chain(source))
-        } else if let CliError::Refused { endpoint, text, .. } = &error {
+        } else if let CliError::Connect(ConnectError::Refused { endpoint, text, .. }) = &error {
             format!("the connection to {endpoint} failed: {text}")
         } else {
             error_chain(&error)

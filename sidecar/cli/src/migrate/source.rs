@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use outrigger_connect::ConnectError;
 use tokio::time::timeout;
 
 use super::store::Store;
@@ -34,6 +35,9 @@ pub(super) async fn choose(all: &Endpoints) -> Result<Endpoints, CliError> {
         }
     }
     // A member's response says more than a failed connection.
-    let error = errors.into_iter().min_by_key(CliError::is_transport);
-    serving.into_values().next().ok_or(error.unwrap_or(CliError::NoEndpoint { problems: Vec::new() }))
+    let error = errors.into_iter().min_by_key(|error| error.is_connect(ConnectError::is_transport));
+    serving
+        .into_values()
+        .next()
+        .ok_or(error.unwrap_or(CliError::Connect(ConnectError::NoEndpoint { problems: Vec::new() })))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use outrigger_connect::{ClientChannel, ConnectError};
 use outrigger_proto::etcdserverpb::auth_client::AuthClient;
 use outrigger_proto::etcdserverpb::cluster_client::ClusterClient;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
@@ -15,7 +16,6 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Streaming};
 
 use super::classify::Lifetime;
-use crate::client_port::ClientChannel;
 use crate::connect::{Asked, Endpoints};
 use crate::error::CliError;
 
@@ -42,7 +42,7 @@ impl Store {
     pub(super) async fn connect(endpoints: &Endpoints) -> Result<Self, CliError> {
         // The token may have expired during the previous step.
         endpoints.forget_token();
-        endpoints.client_port(|channel| channel).await.map(Self)
+        Ok(Self(endpoints.client_port(|channel| channel).await?))
     }
 
     fn kv(&self) -> KvClient<ClientChannel> {
@@ -50,7 +50,7 @@ impl Store {
     }
 
     pub(super) async fn next<T>(&self, stream: &mut Streaming<T>) -> Result<Option<T>, CliError> {
-        self.0.read(stream.message()).await
+        Ok(self.0.read(stream.message()).await?)
     }
 
     /// The header of a linearizable read.
@@ -149,19 +149,19 @@ impl Store {
 
     pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), CliError> {
         let mut client = LeaseClient::new(self.0.client.clone());
-        self.0.read(client.lease_grant(pb::LeaseGrantRequest { id, ttl })).await.map(drop)
+        Ok(self.0.read(client.lease_grant(pb::LeaseGrantRequest { id, ttl })).await.map(drop)?)
     }
 
     pub(super) async fn revoke(&self, id: i64) -> Result<(), CliError> {
         let mut client = LeaseClient::new(self.0.client.clone());
-        self.0.read(client.lease_revoke(pb::LeaseRevokeRequest { id })).await.map(drop)
+        Ok(self.0.read(client.lease_revoke(pb::LeaseRevokeRequest { id })).await.map(drop)?)
     }
 
     /// `None` before etcd 3.5.
     pub(super) async fn auth_status(&self) -> Result<Option<pb::AuthStatusResponse>, CliError> {
         let mut client = AuthClient::new(self.0.client.clone());
         match self.0.read(client.auth_status(pb::AuthStatusRequest {})).await {
-            Err(CliError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
+            Err(ConnectError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
             response => Ok(Some(response?.into_inner())),
         }
     }

@@ -4,6 +4,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use bytes::Bytes;
+use outrigger_connect::{ConnectError, transmit};
 use outrigger_core::membership::metadata::MIGRATING_KEY;
 use outrigger_proto::Message as _;
 use outrigger_proto::ancestry::cluster_id;
@@ -19,7 +20,6 @@ use tonic::Code;
 use super::download::Download;
 use crate::connect::{Endpoints, address};
 use crate::error::CliError;
-use crate::stage_file::transmit;
 
 /// For each of staging, loading and replicating the snapshot.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -30,8 +30,8 @@ pub(super) struct Target(pub(super) Endpoints);
 impl Target {
     pub(super) async fn status(&self) -> Result<v1::StatusResponse, CliError> {
         let admin = self.0.admin().await.map_err(|error| {
-            let CliError::Unreachable { endpoint, source, .. } = error else { return error };
-            CliError::Silent {
+            let ConnectError::Unreachable { endpoint, source, .. } = error else { return error };
+            ConnectError::Silent {
                 endpoint,
                 problem: format!(
                     "{}; pass the --data-dir of a running member, as its user",
@@ -107,8 +107,12 @@ impl Target {
             ..first
         };
         let path = download.path();
-        transmit(self.0.with_timeout(STEP_TIMEOUT).admin().await?, first, (download.reader(approval)?, &path))
-            .await
+        Ok(transmit(
+            self.0.with_timeout(STEP_TIMEOUT).admin().await?,
+            first,
+            (download.reader(approval)?, &path),
+        )
+        .await?)
     }
 
     /// Does what the operator would, for a standalone cluster.
@@ -138,7 +142,7 @@ impl Target {
             v1::FoundFromRequest { founding: Some(founding), sha256: staged.sha256, revision_bump: 0 };
         let mut admin = self.0.with_timeout(STEP_TIMEOUT).admin().await?;
         let response = admin.within.answer(admin.client.found_from(request)).await;
-        response.map(drop).map_err(|status| admin.refused(&status))
+        response.map(drop).map_err(|status| admin.refused(&status).into())
     }
 
     /// Waits until the cluster serves, and returns what it was migrated from. `forms`: no operator completes the bootstrap.
@@ -206,7 +210,7 @@ impl Target {
             v1::AmendRequest { revision, pairs: pairs.map(|pair| pair.encode_to_vec().into()).collect() };
         let mut admin = self.0.admin().await?;
         let response = admin.within.answer(admin.client.amend(request)).await;
-        response.map(drop).map_err(|status| admin.refused(&status))
+        response.map(drop).map_err(|status| admin.refused(&status).into())
     }
 
     async fn get(&self, key: &str) -> Result<Option<Bytes>, CliError> {
@@ -215,7 +219,7 @@ impl Target {
             .read(admin.client.clone().get_metadata(v1::GetMetadataRequest { key: key.to_owned() }))
             .await
         {
-            Err(CliError::Refused { code: Code::NotFound, .. }) => Ok(None),
+            Err(ConnectError::Refused { code: Code::NotFound, .. }) => Ok(None),
             response => Ok(Some(response?.into_inner().value)),
         }
     }
@@ -224,7 +228,7 @@ impl Target {
         let request = v1::SetMetadataRequest { key: key.to_owned(), value };
         let mut admin = self.0.admin().await?;
         let response = admin.within.answer(admin.client.set_metadata(request)).await;
-        response.map(drop).map_err(|status| admin.refused(&status))
+        response.map(drop).map_err(|status| admin.refused(&status).into())
     }
 }
 

@@ -1,5 +1,6 @@
 //! From which revision a watch is resumed, so that no event is missed and none is printed twice.
 
+use outrigger_connect::ConnectError;
 use outrigger_proto::etcdserverpb::WatchResponse;
 
 use crate::error::CliError;
@@ -37,7 +38,7 @@ impl Position {
             return Err(CliError::Compacted { asked: self.next, oldest: response.compact_revision });
         }
         if response.canceled {
-            return Err(CliError::WatchCancelled(response.cancel_reason.clone()));
+            return Err(CliError::Connect(ConnectError::WatchCancelled(response.cancel_reason.clone())));
         }
         let header = response.header.unwrap_or_default();
         let cluster = self.cluster.unwrap_or(header.cluster_id);

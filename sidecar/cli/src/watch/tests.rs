@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use clap::Parser as _;
+use outrigger_connect::ConnectError;
 use outrigger_core::mvcc::{Compact, KvOp, Put};
 use outrigger_server::api::{ClientContext, serve_clients, testing};
 use outrigger_server::handle::process_state::ProcessHandle;
@@ -56,7 +57,7 @@ fn put(value: &'static str) -> KvOp {
 async fn run(address: &str, words: &[&str], printed: &Captured) -> Result<(), CliError> {
     let cli = Cli::try_parse_from(["outrigger", "watch", "--endpoint", address].iter().chain(words)).unwrap();
     let Verb::Ask(AskVerb::Watch(args)) = cli.verb else { panic!("not a watch") };
-    watch(&Endpoints::new(&cli.endpoints, None)?, args, &mut printed.output(cli.format)).await
+    watch(&Endpoints::new(&cli.endpoints.options()?, None)?, args, &mut printed.output(cli.format)).await
 }
 
 async fn until(what: impl Fn() -> bool) {
@@ -100,5 +101,5 @@ async fn a_watch_that_cannot_begin_fails_at_once() {
     assert!(compacted.to_string().contains("start with --rev 3,"), "{compacted}");
     let address = port.close().await;
     let unreachable = run(&address, &["a"], &Captured::default()).await.unwrap_err();
-    assert!(matches!(unreachable, CliError::Unreachable { .. }), "{unreachable}");
+    assert!(matches!(unreachable, CliError::Connect(ConnectError::Unreachable { .. })), "{unreachable}");
 }

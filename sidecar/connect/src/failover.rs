@@ -11,17 +11,17 @@ use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::error::CliError;
+use crate::error::ConnectError;
 
 /// How long an endpoint has before the next one is tried as well.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Connects to one of `addresses`, preferring earlier ones. The command's request is sent only afterwards, so it is never repeated.
-pub(super) async fn connect<'a, F: Future<Output = Result<Channel, CliError>>>(
+pub(super) async fn connect<'a, F: Future<Output = Result<Channel, ConnectError>>>(
     addresses: &'a [String],
     within: Duration,
     open: impl Fn(&'a str) -> F,
-) -> Result<(&'a str, Channel), CliError> {
+) -> Result<(&'a str, Channel), ConnectError> {
     if let [only] = addresses {
         return Ok((only.as_str(), open(only.as_str()).await?));
     }
@@ -30,15 +30,12 @@ pub(super) async fn connect<'a, F: Future<Output = Result<Channel, CliError>>>(
         attempts.extend(waiting.next().map(|address| probe(address, open(address.as_str()), within)));
         match timeout(HEAD_START, attempts.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
-            // The client's own flags and certificates are the same for every endpoint.
-            Ok(Some(Err(
-                error @ (CliError::Usage(_) | CliError::ClientTls(_) | CliError::Certificates { .. }),
-            ))) => return Err(error),
-            Ok(Some(Err(CliError::Unreachable { endpoint, source, .. }))) => {
+            Ok(Some(Err(error))) if error.is_local() => return Err(error),
+            Ok(Some(Err(ConnectError::Unreachable { endpoint, source, .. }))) => {
                 problems.push(format!("{endpoint}: {}", error_chain(&source)));
             }
             Ok(Some(Err(error))) => problems.push(error_chain(&error)),
-            Ok(None) => return Err(CliError::NoEndpoint { problems }),
+            Ok(None) => return Err(ConnectError::NoEndpoint { problems }),
             Err(_) => {}
         }
     }
@@ -47,9 +44,9 @@ pub(super) async fn connect<'a, F: Future<Output = Result<Channel, CliError>>>(
 /// Waits for any gRPC response, because the kernel still accepts connections for a frozen process.
 async fn probe(
     address: &str,
-    channel: impl Future<Output = Result<Channel, CliError>>,
+    channel: impl Future<Output = Result<Channel, ConnectError>>,
     within: Duration,
-) -> Result<(&str, Channel), CliError> {
+) -> Result<(&str, Channel), ConnectError> {
     let channel = channel.await?;
     let mut health = HealthClient::new(channel.clone());
     let problem = match timeout(within, health.check(HealthCheckRequest::default())).await {
@@ -58,5 +55,5 @@ async fn probe(
         Ok(_) => return Ok((address, channel)),
         Err(_) => format!("no response within {within:?}"),
     };
-    Err(CliError::Silent { endpoint: address.to_owned(), problem })
+    Err(ConnectError::Silent { endpoint: address.to_owned(), problem })
 }

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use outrigger_server::net::detect::Io;
 use outrigger_server::net::tls::TLS_REQUIRED;
-use outrigger_tls::{ClientStream, Connector, KeyPairPem, PemError, PemFile, ServerTrust};
+use outrigger_tls::{ClientStream, Connector, KeyPairPem, PemFile, ServerTrust};
 use rustls::{AlertDescription, CertificateError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::args::client::{ClientArgs, given};
-use crate::error::CliError;
+use crate::error::ConnectError;
+use crate::options::{ClientOptions, given};
 
 /// Where Debian, Red Hat, SUSE, and Alpine or macOS keep the system's CAs.
 const SYSTEM_CAS: [&str; 4] = [
@@ -24,32 +24,30 @@ const SYSTEM_CAS: [&str; 4] = [
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// `None` for plaintext. As in etcdctl, the endpoint's scheme decides; without one, any TLS flag turns TLS on.
-pub(super) fn connector(args: &ClientArgs, is_https: Option<bool>) -> Result<Option<Connector>, CliError> {
+pub(super) fn connector(
+    args: &ClientOptions,
+    is_https: Option<bool>,
+) -> Result<Option<Connector>, ConnectError> {
     let [cacert, cert, key] = [&args.cacert, &args.cert, &args.cert_key].map(|file| given(file.as_ref()));
     let skips = match given(args.insecure_skip_tls_verify.as_ref()) {
         None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => false,
         Some("1" | "t" | "T" | "true" | "TRUE" | "True") => true,
         Some(other) => {
-            return Err(CliError::Usage(format!(
-                "--insecure-skip-tls-verify {other:?}: write true or false"
-            )));
+            let (given, problem) = (other.to_owned(), "write true or false".to_owned());
+            return Err(ConnectError::Invalid { flag: "--insecure-skip-tls-verify", given, problem });
         }
     };
     if !is_https.unwrap_or(skips || cacert.or(cert).or(key).is_some()) {
         return Ok(None);
     }
-    let invalid =
-        |error: PemError| CliError::ClientTls(format!("cannot load --cacert, --cert or --key: {error}"));
     let read = |path: &str| match args.files.get(path) {
         Some(contents) => Ok(PemFile::new(path, contents.clone())),
-        None => PemFile::read(Path::new(path)).map_err(invalid),
+        None => PemFile::read(Path::new(path)).map_err(ConnectError::Pem),
     };
     let own = match (cert, key) {
         (Some(cert), Some(key)) => Some(KeyPairPem { certificate: read(cert)?, key: read(key)? }),
         (None, None) => None,
-        (Some(_), None) | (None, Some(_)) => {
-            return Err(CliError::Usage("--cert and --key need each other: pass both".to_owned()));
-        }
+        (Some(_), None) | (None, Some(_)) => return Err(ConnectError::IncompleteKeyPair),
     };
     let cas = match cacert {
         _ if skips => None,
@@ -57,18 +55,14 @@ pub(super) fn connector(args: &ClientArgs, is_https: Option<bool>) -> Result<Opt
         None => Some(system_cas()?),
     };
     let trust = cas.as_ref().map_or(ServerTrust::SkipVerification, ServerTrust::Cas);
-    Connector::new(trust, own.as_ref()).map(Some).map_err(invalid)
+    Connector::new(trust, own.as_ref()).map(Some).map_err(ConnectError::Pem)
 }
 
-fn system_cas() -> Result<PemFile, CliError> {
+fn system_cas() -> Result<PemFile, ConnectError> {
     let chosen = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let found =
         chosen.into_iter().chain(SYSTEM_CAS.map(PathBuf::from)).find_map(|path| PemFile::read(&path).ok());
-    found.ok_or_else(|| {
-        CliError::ClientTls(
-            "there are no system CA certificates in this container or host: pass --cacert".to_owned(),
-        )
-    })
+    found.ok_or(ConnectError::NoSystemCas)
 }
 
 /// Connects to `HOST:PORT`.

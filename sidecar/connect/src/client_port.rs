@@ -14,9 +14,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Request, Status};
 
-use super::args::client::{ClientArgs, given};
-use super::error::CliError;
-use super::failover;
+use crate::error::ConnectError;
+use crate::failover;
+use crate::options::{ClientOptions, given};
 
 /// How often a connection is checked during a call; etcd closes those that are checked more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,11 +25,11 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// A channel whose requests carry the user's token.
-pub(super) type ClientChannel = InterceptedService<Channel, Token>;
+pub type ClientChannel = InterceptedService<Channel, Token>;
 
 /// Adds an auth token, if there is one, to each request.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Token(Option<AsciiMetadataValue>);
+pub struct Token(Option<AsciiMetadataValue>);
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
@@ -43,7 +43,7 @@ impl Interceptor for Token {
 /// How the client port is reached.
 #[derive(Clone, Debug)]
 pub(super) struct ClientPort {
-    args: ClientArgs,
+    args: ClientOptions,
     /// Whether the endpoint says `https://` or `http://`; `None` if it has no scheme.
     is_https: Option<bool>,
     timeout: Duration,
@@ -52,7 +52,7 @@ pub(super) struct ClientPort {
 }
 
 impl ClientPort {
-    pub(super) fn new(args: ClientArgs, is_https: Option<bool>, timeout: Duration) -> Self {
+    pub(super) fn new(args: ClientOptions, is_https: Option<bool>, timeout: Duration) -> Self {
         Self { args, is_https, timeout, token: Arc::default() }
     }
 
@@ -69,17 +69,19 @@ impl ClientPort {
     pub(super) async fn connect<'a>(
         &self,
         addresses: &'a [String],
-    ) -> Result<(&'a str, ClientChannel), CliError> {
+    ) -> Result<(&'a str, ClientChannel), ConnectError> {
         let (address, channel) =
             failover::connect(addresses, self.timeout, |address| self.open(address)).await?;
-        let token =
-            self.authenticate(&channel).await.map_err(|status| CliError::refused(address, &status, false))?;
+        let token = self
+            .authenticate(&channel)
+            .await
+            .map_err(|status| ConnectError::refused(address, &status, false))?;
         Ok((address, InterceptedService::new(channel, Token(token))))
     }
 
-    async fn open(&self, address: &str) -> Result<Channel, CliError> {
+    async fn open(&self, address: &str) -> Result<Channel, ConnectError> {
         let unreachable =
-            |source| CliError::Unreachable { endpoint: address.to_owned(), flag: "--endpoint", source };
+            |source| ConnectError::Unreachable { endpoint: address.to_owned(), flag: "--endpoint", source };
         let endpoint = endpoint(address, self.timeout).map_err(unreachable)?;
         let connected = match tls::connector(&self.args, self.is_https)? {
             None => endpoint.connect().await,
@@ -127,11 +129,11 @@ impl ClientPort {
     }
 
     /// Connects once more to find out whether TLS is why a connection broke; gRPC's errors hide that.
-    pub(super) async fn diagnose(&self, address: &str) -> Option<CliError> {
+    pub(super) async fn diagnose(&self, address: &str) -> Option<ConnectError> {
         let connector = tls::connector(&self.args, self.is_https).ok()?;
         let found = tls::diagnose(connector.as_ref(), address);
         let problem = tokio::time::timeout(self.timeout.min(DIAGNOSIS_TIMEOUT), found).await.ok()??;
-        Some(CliError::ClientTls(format!("{address}: {problem}")))
+        Some(ConnectError::Handshake { endpoint: address.to_owned(), problem })
     }
 }
 
