@@ -8,6 +8,8 @@ SECTIONS {
     *(.text.*outrigger_cli*args*)
     *(.text.*outrigger_cli*)
     *(.text.*outrigger_connect*)
+    *(.text.*outrigger_transfer*)
+    *(.text.*outrigger_wrapper*)
     *(.text.*outrigger_files*)
     *(.text.*outrigger_capture*)
     *(.text.*outrigger_gate*)

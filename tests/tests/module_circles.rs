@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 24] = [
+const FOLDERS: [&str; 26] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -30,6 +30,8 @@ const FOLDERS: [&str; 24] = [
     "sidecar/singleton/gate/src",
     "sidecar/singleton/replicator/src",
     "sidecar/singleton/seccomp/src",
+    "sidecar/singleton/transfer/src",
+    "sidecar/singleton/wrapper/src",
     "sidecar/storage/src",
     "sidecar/storage/src/testing",
     "sidecar/tls/src",

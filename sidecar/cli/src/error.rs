@@ -12,6 +12,7 @@ use outrigger_restore::RestoreError;
 use outrigger_server::config::ConfigErrors;
 use outrigger_shell::recovery::RecoveryError;
 use outrigger_storage::identity::IdentityError;
+use outrigger_wrapper::WrapperError;
 
 use crate::telemetry::TelemetryError;
 
@@ -108,8 +109,8 @@ pub(super) enum CliError {
     #[error("{0:#}")]
     Member(anyhow::Error),
     /// A program cannot be run or probed.
-    #[error("{0:#}")]
-    Elect(anyhow::Error),
+    #[error(transparent)]
+    Elect(#[from] WrapperError),
     /// A singleton's files cannot be stored or read.
     #[error(transparent)]
     Files(FilesError),
@@ -167,6 +168,7 @@ impl CliError {
         match self {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Files(FilesError::HasFiles { .. }) => 2,
             Self::Connect(error) if error.is_usage() => 2,
+            Self::Elect(error) if error.is_usage() => 2,
             Self::Restore(error) if error.is_usage() => 2,
             _ => 1,
         }

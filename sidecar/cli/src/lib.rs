@@ -33,7 +33,6 @@ mod txn;
 mod txn_syntax;
 mod wal_dump;
 mod watch;
-mod wrapper_log;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -58,11 +57,11 @@ pub fn main(cli: Cli) -> ExitCode {
         Verb::Certs { dir, members } => certs::create(&dir, &members, &mut Output::stdout(format)),
         Verb::Completion { shell } => completion(shell),
         Verb::Migrate(args) => block_on(migrate::migrate(endpoints, &args, Output::stdout(format))),
-        Verb::Elect(args) => match block_on(elect::elect(endpoints, &args)) {
+        Verb::Elect(args) => match block_on(elect::elect(endpoints, *args)) {
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),
         },
-        Verb::ElectHook(verb) => elect::hook(verb).map_err(CliError::Elect),
+        Verb::ElectHook(verb) => elect::hook(verb),
         Verb::Ask(verb) => ask(endpoints, verb, &mut Output::stdout(format)),
     };
     match done {

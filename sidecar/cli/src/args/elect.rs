@@ -5,10 +5,7 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
-use serde::{Deserialize, Serialize};
-
-/// The default of `--probe-timeout`. A pod template cannot use the flag, which the wrapper of 0.3.0 would reject.
-pub(crate) const TIMEOUT_VARIABLE: &str = "OUTRIGGER_PROBE_TIMEOUT";
+use outrigger_wrapper::TIMEOUT_VARIABLE;
 
 #[derive(Debug, Args)]
 pub(crate) struct ElectArgs {
@@ -85,7 +82,7 @@ pub(crate) enum HookVerb {
 }
 
 /// How the program gives way to `outrigger elect`.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(crate) struct SchedulingArgs {
     /// Run the program at nice 19
     #[arg(long)]
@@ -99,15 +96,6 @@ pub(crate) struct SchedulingArgs {
     /// Filter its system calls, and pass the listener to the abstract socket with this name
     #[arg(long)]
     pub(crate) filter: Option<String>,
-}
-
-impl SchedulingArgs {
-    pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
-        let cores = self.cores.iter().map(|core| format!("--core={core}"));
-        let open_files = self.open_files.map(|limit| format!("--open-files={limit}"));
-        let filter = self.filter.iter().map(|name| format!("--filter={name}"));
-        cores.chain(open_files).chain(filter).chain(self.low_priority.then(|| "--low-priority".to_owned()))
-    }
 }
 
 /// Only the same binary passes these, so they may change.
@@ -124,7 +112,7 @@ pub(crate) struct WatchdogArgs {
     pub(crate) command: Vec<OsString>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Request {
     /// The container's startup probe
     Candidate,

@@ -8,10 +8,10 @@ use outrigger_backup::archive::time_text;
 use outrigger_connect::ConnectError;
 use outrigger_files::{Head, Keys};
 use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Store, give_up_after};
+use outrigger_transfer::Members;
 use serde_json::json;
 
 use super::archive::Scratch;
-use super::members::Members;
 use super::{archive, failed};
 use crate::args::files::ExportArgs;
 use crate::connect::Endpoints;

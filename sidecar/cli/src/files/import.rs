@@ -10,9 +10,9 @@ use outrigger_connect::first_answer;
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
+use outrigger_transfer::Members;
 use pb::lease_client::LeaseClient;
 
-use super::members::Members;
 use super::{archive, failed, ignore, source};
 use crate::args::files::ImportArgs;
 use crate::connect::Endpoints;

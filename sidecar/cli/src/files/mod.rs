@@ -3,46 +3,20 @@
 mod archive;
 mod export;
 mod import;
-mod members;
 mod pax;
 mod source;
 mod unpack;
 
-use std::sync::Arc;
-
 use outrigger_files::Head;
-use outrigger_replicator::{FilesError, Options, Store};
+use outrigger_replicator::{FilesError, Store};
 use outrigger_settings::files::Ignore;
+use outrigger_transfer::Members;
 
 pub(crate) use self::export::Export;
-use self::members::Members;
-use crate::args::elect::ElectArgs;
 use crate::args::files::{ElectionArg, FilesVerb};
 use crate::connect::Endpoints;
 use crate::error::CliError;
 use crate::output::Output;
-
-/// What all runs of a wrapper share.
-pub(crate) type Files = outrigger_replicator::Files<Members>;
-
-/// Checks what it can before the election, so that a standby does not find a mistake only at the failover.
-pub(crate) fn of_candidate(args: &ElectArgs, endpoints: &Endpoints) -> Result<Option<Arc<Files>>, CliError> {
-    let Some(root) = &args.stored.files else { return Ok(None) };
-    let options = Options {
-        election: args.name.clone(),
-        root: root.clone(),
-        ignore: ignore(&args.stored.ignore)?,
-        // The operator has made sure that a pod's directory is an emptyDir.
-        is_disposable: args.socket.is_some(),
-        routes: args.stored.gate.clone(),
-        is_gate_only: args.stored.gate_only,
-        waits_for_import: args.stored.wait_for_import,
-        owner: args.stored.files_owner.clone(),
-        program_version: args.stored.program_version.clone(),
-        log: crate::wrapper_log::log,
-    };
-    Files::new(options, Members::new(endpoints)).map(Some).map_err(failed)
-}
 
 pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Output) -> Result<(), CliError> {
     let command = async {
@@ -69,7 +43,7 @@ async fn accept(endpoints: &Endpoints, of: ElectionArg, output: &mut Output) -> 
     Ok(output.line(&format!("accepted {count} entries, {bytes} bytes"))?)
 }
 
-fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {
+pub(crate) fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {
     Ignore::new(patterns).map_err(|problem| CliError::Usage(format!("--ignore {problem}")))
 }
 

@@ -5,36 +5,33 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{Access, Mode};
 
 use super::processes;
+use crate::error::{Result, WrapperError};
 
 /// How much of an entrypoint script is searched.
 const SCRIPT_BYTES: u64 = 16 << 10;
 
 pub(super) fn check(program: &OsStr) -> Result<()> {
-    let file = find(program).with_context(|| {
-        format!("the program {program:?} is not an executable file: check its name, its mode and PATH")
-    })?;
+    let file = find(program).ok_or_else(|| WrapperError::NotExecutable(program.to_owned()))?;
     let metadata = file.metadata()?;
     let becomes_root = Mode::from_raw_mode(metadata.mode()).contains(Mode::SUID) && metadata.uid() == 0;
-    ensure!(
-        !becomes_root || rustix::process::geteuid().is_root() || processes::can_stop_any(),
-        "the program {program:?} is setuid root, and outrigger elect lacks CAP_KILL to stop it: run outrigger elect as root or as the \
-         program's user instead"
-    );
+    if becomes_root && !rustix::process::geteuid().is_root() && !processes::can_stop_any() {
+        return Err(WrapperError::SetuidRoot(program.to_owned()));
+    }
     let Some(script) = script(&file) else { return Ok(()) };
     let interpreter =
         script.trim_start_matches([' ', '\t']).split([' ', '\t', '\n']).next().unwrap_or_default();
-    ensure!(
-        !interpreter.starts_with('/') || Path::new(interpreter).exists(),
-        "the interpreter {interpreter:?} of the program {program:?} does not exist: check its first line, and that its lines end with LF"
-    );
-    ensure!(
-        !script.contains("exec s6-overlay-suexec"),
-        "the program {program:?} starts s6-overlay, which runs only as PID 1: set the command to the service's own program"
-    );
+    if interpreter.starts_with('/') && !Path::new(interpreter).exists() {
+        return Err(WrapperError::NoInterpreter {
+            program: program.to_owned(),
+            interpreter: interpreter.to_owned(),
+        });
+    }
+    if script.contains("exec s6-overlay-suexec") {
+        return Err(WrapperError::NeedsInit(program.to_owned()));
+    }
     Ok(())
 }
 
@@ -44,11 +41,9 @@ pub(super) fn check_for_filter(program: &OsStr, has_no_new_privs: bool) -> Resul
     let mut start = [0; 5];
     let is_32_bit = std::fs::File::open(&file).and_then(|mut file| file.read_exact(&mut start)).is_ok()
         && start == *b"\x7fELF\x01";
-    ensure!(
-        !is_32_bit,
-        "the program {program:?} is a 32-bit executable, whose system calls cannot be filtered: use a 64-bit one, or set \
-         singleton.files.gateOnly (--gate-only)"
-    );
+    if is_32_bit {
+        return Err(WrapperError::Not64Bit(program.to_owned()));
+    }
     let is_privileged = Mode::from_raw_mode(file.metadata()?.mode()).intersects(Mode::SUID | Mode::SGID)
         || rustix::fs::getxattr(&file, "security.capability", &mut [0; 64][..]).is_ok();
     if is_privileged && has_no_new_privs && !rustix::thread::no_new_privs().unwrap_or(false) {

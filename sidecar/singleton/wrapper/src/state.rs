@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::probes::Kind;
 use super::seconds;
-use crate::args::elect::Request;
+use crate::options::Request;
 
 /// The TTL during a *hold*: a planned restart of the sidecar, during which no lease can be renewed. It includes an image pull.
 pub(super) const HOLD: Duration = Duration::from_secs(120);

@@ -4,9 +4,9 @@ fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn startup(command: &[&str]) -> StartupArgs {
+fn startup(command: &[&str]) -> Startup {
     let startup_probe = command.iter().map(OsString::from).collect();
-    StartupArgs { startup_probe, startup_delay: 1, startup_period: 10, startup_attempts: 3 }
+    Startup { startup_probe, startup_delay: 1, startup_period: 10, startup_attempts: 3 }
 }
 
 fn probe(command: &str, successes: u32) -> Option<singleton::Probe> {

@@ -7,16 +7,15 @@ use std::os::unix::net::SocketAddr;
 use std::process::Child;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
 use rustix::process::{Pid, Signal, WaitStatus, getpid};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::processes::{self, Denied};
 use super::state::Leadership;
-use super::{TICK, now};
-use crate::args::elect::SchedulingArgs;
+use super::{TICK, now, processes};
+use crate::error::{Denied, Result, WrapperError};
+use crate::options::Scheduling;
 
 /// Dropping it makes the watchdog kill the program.
 pub(super) struct Program {
@@ -42,7 +41,7 @@ impl Program {
     pub(super) async fn start(
         words: &[OsString],
         leadership: &Leadership,
-        scheduling: &SchedulingArgs,
+        scheduling: &Scheduling,
         deadline: Duration,
     ) -> Result<Self> {
         let unrelated = processes::descendants(&[])?;
@@ -150,6 +149,8 @@ async fn accept(listener: &UnixListener, watchdog: &mut Child) -> Result<UnixStr
                 return Ok(stream);
             }
         }
-        ensure!(watchdog.try_wait()?.is_none(), "the watchdog has exited at its start");
+        if watchdog.try_wait()?.is_some() {
+            return Err(WrapperError::WatchdogExited);
+        }
     }
 }

@@ -7,9 +7,12 @@ mod campaign;
 mod check;
 mod control;
 mod cpu;
+mod error;
 mod files;
 mod hooks;
 mod ids;
+mod log;
+mod options;
 mod preflight;
 mod probes;
 mod processes;
@@ -22,63 +25,69 @@ mod watchdog;
 
 use std::time::Duration;
 
-use anyhow::Context as _;
 use futures::future::OptionFuture;
+use outrigger_connect::Endpoints;
 use outrigger_replicator::Status;
 use outrigger_settings::singleton::{Container, VARIABLE};
+use outrigger_text::error_chain;
+use outrigger_transfer::Members;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
 use self::campaign::Candidate;
-pub(super) use self::hooks::hook;
+use self::error::Result;
+pub use self::error::{Denied, ProbeError, WrapperError};
+pub use self::hooks::hook;
+pub use self::log::log;
+pub use self::options::{
+    Check, Hook, Options, Protocol, Request, Scheduling, Startup, TIMEOUT_VARIABLE, Watchdog,
+};
 use self::run::End;
 use self::state::State;
 use self::supervisor::Supervisor;
-use crate::args::elect::{ElectArgs, SchedulingArgs};
-use crate::args::endpoints::EndpointArgs;
-use crate::connect::{self, Endpoints};
-use crate::error::CliError;
-use crate::wrapper_log::{self, log};
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Returns the exit code.
-pub(super) async fn elect(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
-    let code = take_part(flags, args).await;
-    wrapper_log::flush();
+/// What all runs of a wrapper share.
+type Files = outrigger_replicator::Files<Members>;
+
+/// Campaigns, and runs the program whenever this process leads. Returns the exit code. It needs a runtime of one thread.
+///
+/// # Errors
+/// If the program or its files cannot be used, or if a member refuses a candidate outside a pod.
+pub async fn elect(endpoints: &Endpoints, options: &Options) -> Result<u8> {
+    let code = take_part(endpoints, options).await;
+    log::flush();
     if let Ok(code) = code {
         signals::repeat_interrupt(code);
     }
     code
 }
 
-async fn take_part(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError> {
-    let mut flags = flags.options()?;
-    outrigger_connect::default_to_etcdctl(&mut flags, std::env::var("ETCDCTL_ENDPOINTS").ok().as_deref())?;
-    connect::ask_password(&mut flags.client)?;
+async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
     let is_in_pod = args.socket.is_some();
-    let container = if is_in_pod { container().map_err(CliError::Elect)? } else { None };
+    let container = if is_in_pod { container()? } else { None };
     let limit = cpu::Limit::own();
-    let ttl = ttl(seconds(args.ttl), limit, container.as_ref());
+    let ttl = ttl(args.ttl, limit, container.as_ref());
     let cores = limit.map_or(Ok(Vec::new()), |limit| cpu::reserve_core(limit, cpu::cores()));
     let cores = cores.unwrap_or_else(|error| {
         log(&format!("cannot reserve a core, so the CPU limit may need a longer TTL: {error}"));
         Vec::new()
     });
     // A container cannot see its pod's limit, and its share of a busy node has a similar effect.
-    let open_files = args.stored.files.as_ref().and_then(|_| raise_open_files());
+    let open_files = args.files.as_ref().and_then(|_| raise_open_files());
     let scheduling =
-        SchedulingArgs { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
+        Scheduling { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
     let state = watch::Sender::new(State::new(ttl, container));
-    let endpoints = Endpoints::new(&flags, None)?;
-    let mut candidate = Candidate::new(&endpoints, args, &state)?;
-    let files = crate::files::of_candidate(args, &endpoints)?;
+    let mut candidate = Candidate::new(endpoints, args, &state)?;
+    // A standby must not find a mistake only at the failover.
+    let files = args.files.clone().map(|options| Files::new(options, Members::new(endpoints))).transpose()?;
     let status = files.as_ref().map_or_else(|| Status::new(log), |files| files.status.clone());
-    let mut supervisor = Supervisor::new(args, &state, scheduling, files.clone()).map_err(CliError::Elect)?;
+    let mut supervisor = Supervisor::new(args, &state, scheduling, files.clone())?;
     if let Some(socket) = &args.socket {
-        control::serve(socket, state.clone(), status).map_err(CliError::Elect)?;
+        control::serve(socket, state.clone(), status)?;
     }
     if let Some(files) = &files {
         files.observe_once().await;
@@ -92,7 +101,7 @@ async fn take_part(flags: EndpointArgs, args: &ElectArgs) -> Result<u8, CliError
         match end {
             // The program may still run, so the lease is left to expire. Printing the error in the usual way could block the exit.
             Err(error) => {
-                log(&format!("{error:#}"));
+                log(&error_chain(&error));
                 return Ok(1);
             }
             Ok(End::Requeue) => candidate.requeue(),
@@ -119,9 +128,9 @@ fn raise_open_files() -> Option<u64> {
 }
 
 /// What the operator says about the container. A pod template of 0.3.0 says nothing.
-fn container() -> anyhow::Result<Option<Container>> {
+fn container() -> Result<Option<Container>> {
     let parsed = std::env::var(VARIABLE).ok().map(|json| serde_json::from_str(&json)).transpose();
-    parsed.with_context(|| format!("{VARIABLE} is invalid: remove it from the container's env"))
+    parsed.map_err(WrapperError::Container)
 }
 
 /// The TTL to use. A default one is raised to fit the CPU limit, and any other gets a warning.

@@ -16,7 +16,9 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-pub(crate) struct Members {
+/// The replicator's [`Keyspace`] on the members of a cluster.
+#[derive(Debug)]
+pub struct Members {
     /// The first is in use.
     endpoints: Vec<Endpoints>,
     connection: Option<Asked<ClientChannel>>,
@@ -24,7 +26,8 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(endpoints: &Endpoints) -> Self {
+    /// Connects at the first request.
+    pub fn new(endpoints: &Endpoints) -> Self {
         let mut each: Vec<Endpoints> = endpoints.each().collect();
         // Connecting then says which flag is missing.
         each.extend(each.is_empty().then(|| endpoints.clone()));
@@ -32,7 +35,7 @@ impl Members {
     }
 
     /// One attempt. After a failure, the next one goes to another member.
-    pub(super) async fn call<T>(
+    pub async fn call<T>(
         &mut self,
         request: impl AsyncFnOnce(ClientChannel) -> Result<T, Status>,
     ) -> Result<T, Failure> {

@@ -2,32 +2,32 @@
 //!
 //! It has a timeout of its own, because some kubelets, such as GKE's before 1.35, do not enforce that of a command.
 
-use anyhow::{Context as _, Result, bail, ensure};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, USER_AGENT};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use outrigger_server::net::detect::Io;
 use outrigger_tls::{Connector, ServerTrust};
 use tokio::net::TcpStream;
+use tokio_util::either::Either;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use url::{Position, Url};
 
-use crate::args::elect::{CheckArgs, Protocol};
+use crate::error::ProbeError;
+use crate::options::{Check, Protocol};
 
 const MAX_REDIRECTS: usize = 10;
 
-pub(super) async fn check(args: &CheckArgs) -> Result<()> {
+pub(super) async fn check(args: &Check) -> Result<(), ProbeError> {
     let checked = tokio::time::timeout(super::seconds(args.probe_timeout), connect(args)).await;
-    checked.ok().with_context(|| format!("no response within {} s", args.probe_timeout))?
+    checked.map_err(|_| ProbeError::Timeout(args.probe_timeout))?
 }
 
 async fn connect(
-    CheckArgs { protocol, host, port, path, header, probe_timeout: _ }: &CheckArgs,
-) -> Result<()> {
+    Check { protocol, host, port, path, header, probe_timeout: _ }: &Check,
+) -> Result<(), ProbeError> {
     let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let url = |scheme: &str| {
         Url::parse(&format!("{scheme}://{address}/{}", path.strip_prefix('/').unwrap_or(path)))
@@ -41,38 +41,42 @@ async fn connect(
             let response =
                 HealthClient::new(channel).check(HealthCheckRequest { service: path.clone() }).await?;
             let status = response.into_inner().status();
-            ensure!(status == ServingStatus::Serving, "the service is {}", status.as_str_name());
+            if status != ServingStatus::Serving {
+                return Err(ProbeError::NotServing(status.as_str_name()));
+            }
             Ok(())
         }
     }
 }
 
 /// Follows redirects to the same host. One to another host is a success.
-async fn http(mut url: Url, headers: &[String]) -> Result<()> {
+async fn http(mut url: Url, headers: &[String]) -> Result<(), ProbeError> {
     for _ in 0..MAX_REDIRECTS {
         let response = get(&url, headers).await?;
         let status = response.status();
-        ensure!(status.is_success() || status.is_redirection(), "the status is {status}");
+        if !status.is_success() && !status.is_redirection() {
+            return Err(ProbeError::HttpStatus(status));
+        }
         let location = response.headers().get(LOCATION).filter(|_| status.is_redirection());
         match location.and_then(|location| url.join(location.to_str().ok()?).ok()) {
             Some(next) if next.host() == url.host() => url = next,
             Some(_) | None => return Ok(()),
         }
     }
-    bail!("stopped after {MAX_REDIRECTS} redirects")
+    Err(ProbeError::Redirects(MAX_REDIRECTS))
 }
 
-async fn get(url: &Url, headers: &[String]) -> Result<Response<Incoming>> {
+async fn get(url: &Url, headers: &[String]) -> Result<Response<Incoming>, ProbeError> {
     let socket = TcpStream::connect(url.socket_addrs(|| None)?.as_slice()).await?;
-    let stream: Box<dyn Io> = if url.scheme() == "https" {
+    let stream = if url.scheme() == "https" {
         let connector = Connector::new(ServerTrust::SkipVerification, None)?.for_http1();
-        Box::new(connector.connect(url.host_str().unwrap_or_default(), socket).await?)
+        Either::Left(connector.connect(url.host_str().unwrap_or_default(), socket).await?)
     } else {
-        Box::new(socket)
+        Either::Right(socket)
     };
     let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(String::new())?;
     for header in headers {
-        let (name, value) = header.split_once(':').context("a header must be NAME:VALUE")?;
+        let (name, value) = header.split_once(':').ok_or(ProbeError::Header)?;
         request.headers_mut().append(HeaderName::try_from(name)?, HeaderValue::try_from(value)?);
     }
     let defaults = [

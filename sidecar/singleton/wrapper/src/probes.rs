@@ -13,7 +13,7 @@ use std::time::Duration;
 use outrigger_settings::singleton::{self, Container};
 
 use super::seconds;
-use crate::args::elect::StartupArgs;
+use crate::options::Startup;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -69,7 +69,7 @@ pub(super) struct Probes {
 
 impl Probes {
     /// `start` is when the program started.
-    pub(super) fn new(startup: &StartupArgs, container: Option<&Container>, start: Duration) -> Self {
+    pub(super) fn new(startup: &Startup, container: Option<&Container>, start: Duration) -> Self {
         let period = seconds(startup.startup_period);
         let first_at = start + seconds(startup.startup_delay);
         let startup = (!startup.startup_probe.is_empty()).then(|| Probe {

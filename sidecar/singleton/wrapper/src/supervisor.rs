@@ -5,10 +5,10 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use outrigger_files::Fence;
 use outrigger_replicator::{Session, Stage};
 use outrigger_settings::singleton::Phase;
+use outrigger_text::error_chain;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
 
@@ -17,9 +17,9 @@ use super::program::Program;
 use super::run::{Action, Cause, End, Observed, Run};
 use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
-use super::{TICK, ids, log, now, preflight, processes, seconds};
-use crate::args::elect::{ElectArgs, SchedulingArgs, TIMEOUT_VARIABLE};
-use crate::files::Files;
+use super::{Files, TICK, ids, log, now, preflight, processes, seconds};
+use crate::error::{Result, WrapperError};
+use crate::options::{Options, Scheduling, TIMEOUT_VARIABLE};
 
 /// The grace period outside a pod.
 const GRACE: Duration = Duration::from_secs(10);
@@ -29,8 +29,8 @@ const PROBE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Supervisor<'a> {
-    args: &'a ElectArgs,
-    scheduling: SchedulingArgs,
+    args: &'a Options,
+    scheduling: Scheduling,
     files: Option<Arc<Files>>,
     pub(super) state: &'a watch::Sender<State>,
     changes: watch::Receiver<State>,
@@ -39,18 +39,20 @@ pub(super) struct Supervisor<'a> {
 
 impl<'a> Supervisor<'a> {
     pub(super) fn new(
-        args: &'a ElectArgs,
+        args: &'a Options,
         state: &'a watch::Sender<State>,
-        scheduling: SchedulingArgs,
+        scheduling: Scheduling,
         files: Option<Arc<Files>>,
     ) -> Result<Self> {
-        let program = args.command.first().context("the command is empty")?;
+        let program = args.command.first().ok_or(WrapperError::EmptyCommand)?;
         preflight::check(program)?;
-        if let Some(files) = files.as_ref().filter(|_| !args.stored.gate_only) {
+        if let Some(files) =
+            files.as_ref().filter(|_| args.files.as_ref().is_some_and(|stored| !stored.is_gate_only))
+        {
             preflight::check_for_filter(program, files.has_no_new_privs)?;
         }
         processes::adopt_orphans()?;
-        let signals = signals::receive().context("cannot handle signals")?;
+        let signals = signals::receive().map_err(WrapperError::Signals)?;
         Ok(Self { args, scheduling, files, state, changes: state.subscribe(), signals })
     }
 
@@ -69,7 +71,7 @@ impl<'a> Supervisor<'a> {
                 state.leadership().filter(|held| now() < state.deadlines(held.token).terminate).cloned()
             };
             if let Some(held) = leadership {
-                let end = self.lead(&held).await.context("cannot supervise the program")?;
+                let end = self.lead(&held).await.map_err(|error| WrapperError::Supervise(Box::new(error)))?;
                 self.state.send_modify(|state| {
                     state.program = None;
                     state.files_phase = None;
@@ -127,7 +129,7 @@ impl<'a> Supervisor<'a> {
     ) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
         let container = self.state.borrow().container.clone();
-        let scheduling = SchedulingArgs { filter, ..self.scheduling.clone() };
+        let scheduling = Scheduling { filter, ..self.scheduling.clone() };
         let program = Program::start(&self.args.command, leadership, &scheduling, deadlines.kill).await?;
         let mut active = Active {
             state: self.state,
@@ -268,10 +270,10 @@ impl Active<'_> {
     fn kill(&mut self) -> Result<()> {
         let Err(error) = self.program.kill_all() else { return Ok(()) };
         if processes::is_init() {
-            return Err(error.context("exiting, so that the kernel kills the container's processes"));
+            return Err(WrapperError::Unkillable(Box::new(error)));
         }
         if !std::mem::replace(&mut self.is_denial_logged, true) {
-            log(&format!("{error:#}; the lease is kept until that process exits"));
+            log(&format!("{}; the lease is kept until that process exits", error_chain(&error)));
         }
         Ok(())
     }
@@ -348,7 +350,7 @@ impl Audit {
 /// Starts a probe or a hook, unless its command is empty.
 fn start_helper(words: &[OsString], errors: Stdio) -> Option<Pid> {
     words.first()?;
-    let mut command = processes::child(words, &SchedulingArgs::default());
+    let mut command = processes::child(words, &Scheduling::default());
     // The supervisor enforces the timeout.
     command.env(TIMEOUT_VARIABLE, u32::MAX.to_string());
     let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors).spawn();
@@ -363,8 +365,8 @@ fn kill_helper(pid: Pid) {
     report(processes::signal(pid, Signal::KILL));
 }
 
-fn report(sent: Result<(), impl std::fmt::Display>) {
+fn report(sent: Result<(), impl std::error::Error>) {
     if let Err(error) = sent {
-        log(&format!("{error:#}"));
+        log(&error_chain(&error));
     }
 }

@@ -8,58 +8,65 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
 use super::{TICK, check, control, cpu, log, seconds, watchdog};
-use crate::args::elect::{HookVerb, Request, TIMEOUT_VARIABLE};
-use crate::wrapper_log;
+use crate::error::{Result, WrapperError};
+use crate::options::{Hook, Request, TIMEOUT_VARIABLE};
 
-pub(crate) fn hook(verb: HookVerb) -> Result<()> {
+/// Runs a helper. Most replace this process or end it.
+///
+/// # Errors
+/// If the helper fails, or the probe that it stands for.
+pub fn hook(verb: Hook) -> Result<()> {
     match verb {
-        HookVerb::Install { socket, to } => {
+        Hook::Install { socket, to } => {
             // In a new pod, nothing listens yet.
             drop(control::ask(&socket, Request::Release, 0));
-            install(&to).with_context(|| format!("cannot write {to:?}"))
+            install(&to).map_err(|source| WrapperError::Install { path: to, source })
         }
-        HookVerb::Ask { socket, request: Request::Hold, command, .. } => {
+        Hook::Ask { socket, request: Request::Hold, command, .. } => {
             while matches!(control::ask(&socket, Request::Hold, 0), Ok(Response::Wait)) {
                 std::thread::sleep(TICK);
             }
             // The sidecar drains whatever the application's container does.
             exec(&command, None)
         }
-        HookVerb::Ask { socket, request, delay, command } => {
-            match control::ask(&socket, request, delay).context("outrigger elect does not respond")? {
+        Hook::Ask { socket, request, delay, command } => {
+            match control::ask(&socket, request, delay)
+                .map_err(|error| WrapperError::NoResponse(Box::new(error)))?
+            {
                 Response::Run => run_for(request, command),
                 Response::Skip | Response::Wait => Ok(()),
-                Response::Fail(reason) => bail!(reason),
+                Response::Fail(reason) => Err(WrapperError::FailedByWrapper(reason)),
             }
         }
-        HookVerb::Check(args) => {
+        Hook::Check(args) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime
                 .block_on(check::check(&args))
-                .with_context(|| format!("the probe of port {} failed", args.port))
+                .map_err(|error| WrapperError::Probe { port: args.port, source: Box::new(error) })
         }
-        HookVerb::Sleep { duration } => {
+        Hook::Sleep { duration } => {
             std::thread::sleep(seconds(duration));
             Ok(())
         }
-        HookVerb::Exec { parent, scheduling, command } => {
-            rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-            ensure!(Pid::as_raw(rustix::process::getppid()) == parent, "outrigger elect has died");
+        Hook::Exec { parent, scheduling, command } => {
+            rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).map_err(io::Error::from)?;
+            if Pid::as_raw(rustix::process::getppid()) != parent {
+                return Err(WrapperError::WrapperDied(None));
+            }
             if let Err(error) = cpu::give_way(&scheduling) {
                 log(&format!(
                     "cannot schedule the program behind this wrapper, so a CPU limit may need a longer TTL: {error}"
                 ));
-                wrapper_log::flush();
+                log::flush();
             }
             scheduling.filter.as_deref().map(outrigger_capture::enter_filter).transpose()?;
             exec(&command, None)
         }
-        HookVerb::Watchdog(args) => watchdog::run(&args),
+        Hook::Watchdog(args) => watchdog::run(&args),
     }
 }
 
@@ -83,8 +90,8 @@ fn exec(command: &[OsString], timeout: Option<u32>) -> Result<()> {
     // `main` has disabled them, and the program would inherit that.
     rustix::thread::disable_transparent_huge_pages(false).unwrap_or_default();
     let timeout = timeout.map(|timeout| (TIMEOUT_VARIABLE, timeout.to_string()));
-    Err(Command::new(program).args(arguments).envs(timeout).exec())
-        .with_context(|| format!("cannot run {program:?}"))
+    let source = Command::new(program).args(arguments).envs(timeout).exec();
+    Err(WrapperError::Exec { program: program.clone(), source })
 }
 
 /// A pod keeps its first copy, so that its probes match the running process.

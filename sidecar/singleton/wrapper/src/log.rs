@@ -17,8 +17,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 static LINES: OnceLock<SyncSender<String>> = OnceLock::new();
 static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
 
-/// The prefix tells these lines from the program's own.
-pub(crate) fn log(text: &str) {
+/// Writes a line of the log. The prefix tells it from the program's own.
+pub fn log(text: &str) {
     UNWRITTEN.fetch_add(1, Ordering::SeqCst);
     let line = format!("outrigger elect: {}\n", outrigger_text::printable(text));
     if LINES.get_or_init(start_writer).try_send(line).is_err() {

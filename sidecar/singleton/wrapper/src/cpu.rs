@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::args::elect::SchedulingArgs;
+use crate::options::Scheduling;
 
 /// What a core or a thread takes from the quota at a time: the default of `sched_cfs_bandwidth_slice_us`.
 const SLICE: Duration = Duration::from_millis(5);
@@ -96,7 +96,7 @@ pub(super) fn reserve_core(limit: Limit, mut cores: Vec<usize>) -> io::Result<Ve
 }
 
 /// Schedules this process, which is about to become the program, behind the wrapper.
-pub(super) fn give_way(args: &SchedulingArgs) -> io::Result<()> {
+pub(super) fn give_way(args: &Scheduling) -> io::Result<()> {
     if let Some(limit) = args.open_files {
         let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
         rustix::process::setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum })?;

@@ -14,35 +14,37 @@ use std::os::unix::process::CommandExt as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use outrigger_text::error_chain;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions};
 
 use super::{TICK, ids, log, now, processes, signals};
-use crate::args::elect::WatchdogArgs;
-use crate::wrapper_log;
+use crate::error::{Result, WrapperError};
+use crate::options::Watchdog;
 
-pub(super) fn run(args: &WatchdogArgs) -> ! {
+pub(super) fn run(args: &Watchdog) -> ! {
     let Err(error) = start_and_guard(args);
-    log(&format!("{error:#}"));
+    log(&error_chain(&error));
     exit(1)
 }
 
 fn exit(code: u8) -> ! {
-    wrapper_log::flush();
+    log::flush();
     std::process::exit(code.into())
 }
 
 /// Returns only if the program was not started.
-fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
+fn start_and_guard(args: &Watchdog) -> Result<Infallible> {
     // systemd sends SIGTERM to every process of a service. The program then needs its grace period, and so its parent.
     let signals = signals::catch()?;
     // With `stty tostop`, a line in the log would stop this process, which is not in the foreground.
     signals.add_signal(Signal::TTOU.as_raw())?;
     processes::adopt_orphans()?;
     let mut wrapper = UnixStream::connect_addr(&SocketAddr::from_abstract_name(&args.socket)?)?;
-    let deadline = read_deadline(&mut wrapper).context("outrigger elect has died")?;
-    ensure!(now() < deadline, "the leadership has ended before the program could start");
+    let deadline = read_deadline(&mut wrapper).map_err(|error| WrapperError::WrapperDied(Some(error)))?;
+    if now() >= deadline {
+        return Err(WrapperError::DeadlinePassed);
+    }
     let (started, main) = mpsc::channel();
     let (reports, is_filtered) = (wrapper.try_clone().ok(), args.scheduling.filter.is_some());
     std::thread::Builder::new().spawn(move || main.recv().map(|main| reap(main, reports, is_filtered)))?;
@@ -63,7 +65,7 @@ fn start_and_guard(args: &WatchdogArgs) -> Result<Infallible> {
         if let Err(error) = processes::kill_descendants(&[], None)
             && !std::mem::replace(&mut is_denied, true)
         {
-            log(&format!("{error:#}"));
+            log(&error_chain(&error));
         }
         std::thread::sleep(if is_denied { TICK * 10 } else { Duration::from_millis(1) });
     }

@@ -7,34 +7,22 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
 use procfs::process::Process;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, Uid, WaitStatus, getpid, kill_process, kill_process_group};
 use rustix::thread::CapabilitySet;
 
-use crate::args::elect::SchedulingArgs;
-
-/// A process that could not be signalled.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "cannot signal process {pid} ({name}) of the program: {error}; outrigger elect needs CAP_KILL, or the same user as the program"
-)]
-pub(super) struct Denied {
-    pub(super) pid: Pid,
-    name: String,
-    error: Errno,
-}
+use crate::error::{Denied, Result, WrapperError};
+use crate::options::Scheduling;
 
 /// Makes this process the parent of its descendants' orphans, so that none can leave its tree.
 pub(super) fn adopt_orphans() -> Result<()> {
     let is_own =
         std::fs::read_link("/proc/self").is_ok_and(|own| own == Path::new(&std::process::id().to_string()));
-    ensure!(
-        is_own,
-        "/proc does not show this PID namespace: mount it, so that the program's processes can be found"
-    );
-    rustix::process::set_child_subreaper(Some(getpid())).context("cannot adopt the program's orphans")
+    if !is_own {
+        return Err(WrapperError::ForeignProc);
+    }
+    rustix::process::set_child_subreaper(Some(getpid())).map_err(WrapperError::Subreaper)
 }
 
 /// Whether this process is PID 1. When that exits, the kernel kills all other processes of the namespace.
@@ -64,7 +52,7 @@ pub(super) fn helper(verb: &str) -> Command {
 }
 
 /// A command that is killed when the calling thread ends.
-pub(super) fn child(words: &[OsString], scheduling: &SchedulingArgs) -> Command {
+pub(super) fn child(words: &[OsString], scheduling: &Scheduling) -> Command {
     let mut command = helper("exec");
     command.arg(getpid().to_string()).args(scheduling.flags()).arg("--").args(words);
     command
@@ -212,7 +200,7 @@ pub(super) fn kill_descendants(except: &[Pid], spared: Option<Pid>) -> Result<()
             result = Err(denied);
         }
     };
-    walk(except, kill).context("cannot list the program's processes")?;
+    walk(except, kill).map_err(WrapperError::ListProcesses)?;
     Ok(result?)
 }
 

@@ -25,13 +25,13 @@ use tonic::{Code, Status};
 
 use super::state::{Leadership, Standing, State};
 use super::{log, now, processes};
-use crate::args::elect::ElectArgs;
-use crate::error::CliError;
+use crate::error::WrapperError;
+use crate::options::Options;
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) struct Candidate<'a> {
-    args: &'a ElectArgs,
+    args: &'a Options,
     state: &'a watch::Sender<State>,
     /// The first is in use.
     endpoints: Vec<Endpoints>,
@@ -54,16 +54,14 @@ pub(super) struct Candidate<'a> {
 impl<'a> Candidate<'a> {
     pub(super) fn new(
         endpoints: &Endpoints,
-        args: &'a ElectArgs,
+        args: &'a Options,
         state: &'a watch::Sender<State>,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, WrapperError> {
         let base_ttl = state.borrow().ttl;
         // A member that hangs must leave time to turn to another one.
         let endpoints: Vec<Endpoints> = endpoints.with_timeout_at_most(base_ttl / 4).each().collect();
         if endpoints.is_empty() {
-            return Err(CliError::Usage(
-                "this command needs the client port: pass --endpoint HOST:PORT".to_owned(),
-            ));
+            return Err(WrapperError::NoClientPort);
         }
         let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         // The exit of PID 1 has ended all processes of the container's previous run, so nobody has to wait for its lease.

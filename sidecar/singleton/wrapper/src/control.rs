@@ -9,7 +9,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use outrigger_replicator::Status;
 use outrigger_settings::singleton::{ACCEPTED, Directive};
 use serde::{Deserialize, Serialize};
@@ -19,7 +18,8 @@ use tokio::sync::watch;
 
 use super::state::{Response, State};
 use super::{TICK, now, seconds};
-use crate::args::elect::Request;
+use crate::error::{Result, WrapperError};
+use crate::options::Request;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_BYTES: u64 = 16 << 10;
@@ -33,7 +33,8 @@ struct Message {
 pub(super) fn serve(path: &Path, state: watch::Sender<State>, files: Status) -> Result<()> {
     // The container's previous process leaves its socket behind.
     std::fs::remove_file(path).unwrap_or_default();
-    let listener = UnixListener::bind(path).with_context(|| format!("cannot listen on {path:?}"))?;
+    let listener =
+        UnixListener::bind(path).map_err(|source| WrapperError::Listen { path: path.to_owned(), source })?;
     // The sidecar has another user. No third container mounts the volume.
     std::fs::set_permissions(path, Permissions::from_mode(0o666))?;
     tokio::spawn(async move {
@@ -67,7 +68,8 @@ async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Sta
         state.send_modify(|state| response = state.respond(request, seconds(delay), now()));
     }
     if request == Request::Hold {
-        state.subscribe().wait_for(|state| !state.awaits_hold(now())).await?;
+        // This task has a sender, so the channel stays open.
+        drop(state.subscribe().wait_for(|state| !state.awaits_hold(now())).await);
     }
     Ok(stream.write_all(&serde_json::to_vec(&response)?).await?)
 }
