@@ -1,13 +1,15 @@
 //! `outrigger elect`: runs a program only while this process, the *wrapper*, leads an election (docs/internals/adr/0024-singleton.md).
 //!
-//! `campaign` keeps the lease, `supervisor` runs the program, and `control` serves a pod's hooks. They share a `State`.
+//! `campaign` keeps the lease through an `Election`, `supervisor` runs the program, and `control` serves a pod's hooks. They share a `State`.
 //! The decisions are pure, in `state`, `run` and `probes`.
 
 mod campaign;
 mod check;
 mod control;
 mod cpu;
+mod election;
 mod error;
+mod etcd;
 mod files;
 mod hooks;
 mod ids;
@@ -35,9 +37,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 
-use self::campaign::Candidate;
+use self::campaign::{Candidacy, Candidate};
 use self::error::Result;
 pub use self::error::{Denied, ProbeError, WrapperError};
+use self::etcd::Etcd;
 pub use self::hooks::hook;
 pub use self::log::log;
 pub use self::options::{
@@ -81,7 +84,7 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
     let scheduling =
         Scheduling { low_priority: is_in_pod || limit.is_some(), cores, open_files, filter: None };
     let state = watch::Sender::new(State::new(ttl, container));
-    let mut candidate = Candidate::new(endpoints, args, &state)?;
+    let mut candidate = Candidate::new(Etcd::new(endpoints, &args.name, ttl)?, candidacy(args), &state);
     // A standby must not find a mistake only at the failover.
     let files = args.files.clone().map(|options| Files::new(options, Members::new(endpoints))).transpose()?;
     let status = files.as_ref().map_or_else(|| Status::new(log), |files| files.status.clone());
@@ -118,6 +121,19 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
                 return Ok(0);
             }
         }
+    }
+}
+
+fn candidacy(args: &Options) -> Candidacy {
+    let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    Candidacy {
+        election: args.name.clone(),
+        name: args.value.clone().unwrap_or_else(host),
+        is_in_pod: args.socket.is_some(),
+        // The exit of PID 1 has ended all processes of the container's previous run, so nobody has to wait for its lease.
+        key_file: args.socket.as_ref().filter(|_| processes::is_init()).map(|it| it.with_extension("key")),
+        now,
+        log,
     }
 }
 
