@@ -50,6 +50,7 @@ pub(crate) struct Scope {
 impl Scope {
     pub(crate) fn new(root: &Path, ignore: Ignore) -> io::Result<Self> {
         let root = root.canonicalize()?;
+        // procfs takes the table as UTF-8, and leaves its escapes. A volume whose name it changed would be stored and replaced.
         let table = fs::read("/proc/self/mountinfo")?;
         let mounts =
             table.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
@@ -135,8 +136,13 @@ mod tests {
 5 1 8:1 /pods/u/volumes/kubernetes.io~configmap/c /config ro - ext4 /dev/sda1 rw
 6 1 8:1 /local-path/pvc-1 /local rw - ext4 /dev/sda1 rw
 7 1 0:7 / /data/in\\040box rw master:1 - nfs4 host:/ rw
+8 1 0:8 / /data/caf\xe9 rw - nfs4 host:/ rw
 ";
         let found: Vec<PathBuf> = other_volumes(table, Path::new("/data")).collect();
-        assert_eq!(found, ["/local", "/data/in box"].map(Path::new));
+        assert_eq!(
+            found,
+            [&b"/local"[..], b"/data/in box", b"/data/caf\xe9"]
+                .map(|name| Path::new(OsStr::from_bytes(name)))
+        );
     }
 }

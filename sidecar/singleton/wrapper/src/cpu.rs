@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use procfs::ProcessCGroup;
+use procfs::process::{MountInfo, Process};
 use rustix::process::{Resource, Rlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
@@ -30,24 +32,43 @@ pub(super) struct Limit {
 impl Limit {
     /// The lowest limit of this process's cgroup and its visible ancestors.
     pub(super) fn own() -> Option<Self> {
-        let cgroups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-        let read = |folder: &Path, file: &str| std::fs::read_to_string(folder.join(file)).ok();
-        let of_folder = |folder: &Path| {
-            let v1 = || Some(read(folder, "cpu.cfs_quota_us")? + &read(folder, "cpu.cfs_period_us")?);
-            Self::parse(&read(folder, "cpu.max").or_else(v1)?)
+        let cgroups = Process::myself().and_then(|own| own.cgroups()).ok()?;
+        // The name of any other mount may be invalid UTF-8, which procfs rejects with the whole table.
+        let mountinfo = std::fs::read("/proc/self/mountinfo").ok()?;
+        let mountinfo = String::from_utf8_lossy(&mountinfo);
+        cgroups.0.iter().find_map(|cgroup| Self::of_cgroup(cgroup, &mountinfo))
+    }
+
+    fn of_cgroup(cgroup: &ProcessCGroup, mountinfo: &str) -> Option<Self> {
+        // Version 2 lists no controllers.
+        let is_hierarchy = |mount: &MountInfo| match cgroup.controllers.as_slice() {
+            [] => mount.fs_type == "cgroup2",
+            names => {
+                names.iter().any(|name| name == "cpu")
+                    && mount.fs_type == "cgroup"
+                    && mount.super_options.contains_key("cpu")
+            }
         };
-        let of_line = |line: &str| {
-            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-            let root = match controllers {
-                "" => "/sys/fs/cgroup",
-                _ if controllers.split(',').any(|name| name == "cpu") => "/sys/fs/cgroup/cpu",
-                _ => return None,
-            };
-            // In a container, the root of the mount is the container's own cgroup.
-            let folder = Path::new(root).join(path.trim_start_matches('/'));
-            folder.ancestors().filter_map(of_folder).min_by_key(|limit| limit.millicores())
+        let of_mount = |mount: MountInfo| {
+            // In a container, the root of the mount is the container's own cgroup. mountinfo escapes the backslashes of systemd's names.
+            let below = Path::new(&cgroup.pathname).strip_prefix(mount.root.replace("\\134", "\\"));
+            let folder = mount.mount_point.join(below.unwrap_or(Path::new("")));
+            let visible = folder.ancestors().take_while(|path| path.starts_with(&mount.mount_point));
+            visible.filter_map(Self::of_folder).min_by_key(|limit| limit.millicores())
         };
-        cgroups.lines().find_map(of_line)
+        // A later mount hides an earlier one at the same place.
+        mountinfo
+            .lines()
+            .rev()
+            .filter_map(|line| MountInfo::from_line(line).ok())
+            .filter(is_hierarchy)
+            .find_map(of_mount)
+    }
+
+    fn of_folder(folder: &Path) -> Option<Self> {
+        let read = |file: &str| std::fs::read_to_string(folder.join(file)).ok();
+        let v1 = || Some(read("cpu.cfs_quota_us")? + &read("cpu.cfs_period_us")?);
+        Self::parse(&read("cpu.max").or_else(v1)?)
     }
 
     /// Reads the quota and the period in microseconds. Without a limit, the quota is `max` or -1.
@@ -119,6 +140,42 @@ fn restrict_to(cores: &[usize]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lowest_limit_up_to_the_mount_point_is_found_on_hosts_and_in_containers() {
+        let folder = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("cpu.max", "1000 100000"),
+            ("v2/cpu.max", "90000 100000"),
+            ("v2/pod/cpu.max", "20000 100000"),
+            ("v2/pod/app/cpu.max", "50000 100000"),
+            ("v1/app/cpu.cfs_quota_us", "30000\n"),
+            ("v1/app/cpu.cfs_period_us", "100000\n"),
+        ] {
+            let path = folder.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        let at = folder.path().display();
+        let mountinfo = format!(
+            "30 24 0:26 / {at}/v2 ro - cgroup2 cgroup rw\nbad line\n37 24 0:33 /a\\134x2db {at}/v1 ro - cgroup cgroup rw,cpu,cpuacct"
+        );
+        for (controllers, path, millicores) in [
+            (vec![], "/pod/app", Some(200)),
+            (vec![], "/", Some(900)),
+            (vec!["cpu", "cpuacct"], "/a\\x2db/app", Some(300)),
+            (vec!["cpu", "cpuacct"], "/a\\x2db", None),
+            (vec!["cpuset"], "/a\\x2db/app", None),
+        ] {
+            let controllers = controllers.into_iter().map(str::to_owned).collect();
+            let cgroup = ProcessCGroup { hierarchy: 0, controllers, pathname: path.to_owned() };
+            assert_eq!(
+                Limit::of_cgroup(&cgroup, &mountinfo).map(Limit::millicores),
+                millicores,
+                "{cgroup:?}"
+            );
+        }
+    }
 
     #[test]
     fn the_safe_ttl_grows_with_the_cores_and_is_longest_without_one_to_spare() {
