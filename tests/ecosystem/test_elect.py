@@ -86,9 +86,10 @@ def test_the_program_outlasts_the_loss_of_any_one_member(site):
 
 def test_a_hold_outlasts_the_sidecar_and_ends_with_its_start(site):
     election, path = Election(site, members := site.members(3, found=True)), site.folder / "s"
-    election.join("a", STUBBORN, f"--socket={path}", members=members[2:])
+    election.join("a", STUBBORN, f"--socket={path}", members=members[2:], env=container())
     election.join("b", members=members[:1])
     election.run(0)
+    direct(path, "ExpectRestart")
     assert hook("ask", path, "hold", "--", "echo", "drained").stdout == "drained\n"
     members[2].process.kill()
     assert ttls(members[0]) == [5, 120]
@@ -110,7 +111,7 @@ def test_probes_apply_only_while_the_program_runs(site, election):
     second = election.join("b", "exec sleep 600", f"--socket={site.folder}/b")
     third = election.join("c", "exec sleep 600", *startup, f"--startup-probe={site.folder}/never", "--startup-attempts=1")
     election.run(0)
-    assert [ask("a", "live"), ask("a", "ready")] == ["skipped", "failed"]
+    assert [ask("a", "live"), ask("a", "ready")] == ["skipped", "skipped"]
     (site.folder / "up").touch()
     until("the startup probe", lambda: ask("a", "ready") == "ran")
     assert [ask("a", "live"), ask("a", "live", "--delay=600"), ask("a", "stop")] == ["ran", "skipped", "ran"]

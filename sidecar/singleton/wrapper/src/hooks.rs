@@ -76,7 +76,7 @@ fn run_for(request: Request, command: Vec<OsString>) -> Result<()> {
     match request {
         Request::Live => exec(&command, container.liveness.map(|probe| probe.timeout)),
         Request::Ready => exec(&command, container.readiness.map(|probe| probe.timeout)),
-        // A template has no command for a hook that sleeps, because the wrapper of 0.3.0 has none.
+        // A template may leave the hook's command to the description.
         Request::Stop if command.is_empty() => {
             exec(&Vec::from_iter(container.pre_stop.into_iter().map(OsString::from)), None)
         }

@@ -143,7 +143,7 @@ fn raise_open_files() -> Option<u64> {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok().and(current)
 }
 
-/// What the operator says about the container. A pod template of 0.3.0 says nothing.
+/// What the operator says about the container.
 fn container() -> Result<Option<Container>> {
     let parsed = std::env::var(VARIABLE).ok().map(|json| serde_json::from_str(&json)).transpose();
     parsed.map_err(WrapperError::Container)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The default of `--probe-timeout`. A pod template cannot use the flag, which the wrapper of 0.3.0 would reject.
+/// The default of `--probe-timeout`. A probe's command gets its timeout through it.
 pub const TIMEOUT_VARIABLE: &str = "OUTRIGGER_PROBE_TIMEOUT";
 
 /// The election and the program.

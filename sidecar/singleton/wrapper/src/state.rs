@@ -57,7 +57,7 @@ pub(super) struct Deadlines {
 pub(super) enum Response {
     Run,
     Skip,
-    /// The hook asks again. Only [`Request::Hold`] gets this, whose hook of 0.3.0 runs its command after any response.
+    /// The hook asks again. Only [`Request::Hold`] gets this.
     Wait,
     Fail(String),
 }
@@ -127,10 +127,6 @@ impl State {
             && self.leadership().is_some_and(|held| held.expires <= now + self.ttl)
     }
 
-    pub(super) fn end_hold(&mut self) {
-        self.held_until = Duration::ZERO;
-    }
-
     /// The value of this candidate's key.
     pub(super) fn value(&self, name: &str, now: Duration) -> String {
         if self.container.is_none() {
@@ -192,10 +188,7 @@ impl State {
             },
             Request::Live if has_passed(Kind::Startup) => Response::Run,
             Request::Ready if has_passed(Kind::Readiness) => Response::Run,
-            // With a phase in the value, the label keeps traffic away. An unready pod would then have to wait for the kubelet's next probe.
-            Request::Ready if program.is_some() && self.container.is_none() => {
-                Response::Fail("the program is starting".to_owned())
-            }
+            // The label keeps traffic away. An unready pod would have to wait for the kubelet's next probe.
             Request::Live | Request::Ready => Response::Skip,
             Request::Stop => {
                 self.is_stopping = true;
@@ -204,7 +197,7 @@ impl State {
             }
             Request::Hold => {
                 // The kubelet runs the same hook when the pod is deleted. Only the operator knows that the sidecar will be back.
-                if self.container.is_none() || now < self.restart_expected_until {
+                if now < self.restart_expected_until {
                     self.held_until = now + HOLD;
                     return Response::Run;
                 }
@@ -212,7 +205,7 @@ impl State {
                 if self.keeps_quorum(now) { Response::Wait } else { Response::Run }
             }
             Request::Release => {
-                self.end_hold();
+                self.held_until = Duration::ZERO;
                 self.restart_expected_until = Duration::ZERO;
                 self.shutdown_at = None;
                 Response::Run

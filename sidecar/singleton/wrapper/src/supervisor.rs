@@ -279,13 +279,8 @@ impl Active<'_> {
     }
 
     fn forward(&self, Received { signal, is_from_terminal }: Received) {
-        self.state.send_modify(|state| {
-            state.is_stopping |= matches!(signal, Signal::TERM | Signal::INT);
-            // SIGQUIT stops nginx, but only makes a JVM print its threads. Only a template of 0.3.0 takes a hold when its pod is deleted.
-            if signal == Signal::QUIT && state.container.is_none() {
-                state.end_hold();
-            }
-        });
+        // SIGQUIT stops nginx, but only makes a JVM print its threads.
+        self.state.send_modify(|state| state.is_stopping |= matches!(signal, Signal::TERM | Signal::INT));
         if !(is_from_terminal && self.program.shares_terminal) {
             report(self.program.signal_main(signal));
         }

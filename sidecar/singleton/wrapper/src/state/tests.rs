@@ -49,12 +49,11 @@ fn a_pod_gets_traffic_and_the_kubelets_probes_only_once_it_has_passed_the_wrappe
 }
 
 #[test]
-fn a_pod_template_of_0_3_0_keeps_its_value_its_readiness_and_its_hold() {
+fn without_a_description_the_value_has_no_phase_and_a_hold_must_still_be_announced() {
     let mut state = leader(None, Some(Kind::Startup));
     assert_eq!(state.value("a", seconds(10)), "a");
-    assert!(matches!(ask(&mut state, Request::Ready, 10), Response::Fail(_)));
     assert_eq!(ask(&mut state, Request::Hold, 10), Run);
-    assert_eq!(state.wanted_ttl(seconds(10)), HOLD);
+    assert_eq!(state.wanted_ttl(seconds(10)), TTL);
 }
 
 #[test]
