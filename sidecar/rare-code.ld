@@ -10,6 +10,7 @@ SECTIONS {
     *(.text.*outrigger_connect*)
     *(.text.*outrigger_transfer*)
     *(.text.*outrigger_wrapper*)
+    *(.text.*outrigger_migrate*)
     *(.text.*outrigger_files*)
     *(.text.*outrigger_capture*)
     *(.text.*outrigger_gate*)

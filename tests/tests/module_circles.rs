@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 26] = [
+const FOLDERS: [&str; 27] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -21,6 +21,7 @@ const FOLDERS: [&str; 26] = [
     "sidecar/connect/src",
     "sidecar/core/src",
     "sidecar/etcd-file/src",
+    "sidecar/migrate/src",
     "sidecar/proto/src",
     "sidecar/restore/src",
     "sidecar/server/src",

@@ -7,6 +7,7 @@ use outrigger_backup::StoreError;
 use outrigger_backup::name::NameError;
 use outrigger_connect::ConnectError;
 use outrigger_etcd_file::FileError;
+use outrigger_migrate::MigrateError;
 use outrigger_replicator::FilesError;
 use outrigger_restore::RestoreError;
 use outrigger_server::config::ConfigErrors;
@@ -22,7 +23,7 @@ pub(super) enum CliError {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
-    /// An import or a migration did not bring all of the data; the text has the remedy.
+    /// An import did not bring all of the data; the text has the remedy.
     #[error("{0}")]
     Incomplete(String),
     /// The settings are invalid.
@@ -111,6 +112,9 @@ pub(super) enum CliError {
     /// A program cannot be run or probed.
     #[error(transparent)]
     Elect(#[from] WrapperError),
+    /// A migration has failed.
+    #[error(transparent)]
+    Migrate(#[from] MigrateError),
     /// A singleton's files cannot be stored or read.
     #[error(transparent)]
     Files(FilesError),
@@ -169,6 +173,7 @@ impl CliError {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Files(FilesError::HasFiles { .. }) => 2,
             Self::Connect(error) if error.is_usage() => 2,
             Self::Elect(error) if error.is_usage() => 2,
+            Self::Migrate(error) if error.is_usage() => 2,
             Self::Restore(error) if error.is_usage() => 2,
             _ => 1,
         }

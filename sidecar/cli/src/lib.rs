@@ -56,7 +56,7 @@ pub fn main(cli: Cli) -> ExitCode {
         Verb::Run(args) => run::run(&args),
         Verb::Certs { dir, members } => certs::create(&dir, &members, &mut Output::stdout(format)),
         Verb::Completion { shell } => completion(shell),
-        Verb::Migrate(args) => block_on(migrate::migrate(endpoints, &args, Output::stdout(format))),
+        Verb::Migrate(args) => block_on(migrate::migrate(endpoints, args, Output::stdout(format))),
         Verb::Elect(args) => match block_on(elect::elect(endpoints, *args)) {
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),

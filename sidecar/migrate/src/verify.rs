@@ -17,8 +17,7 @@ use super::holders::Held;
 use super::members::{self, Depth};
 use super::store::Store;
 use super::{Migration, WRITTEN, changes, checks, history};
-use crate::error::CliError;
-use crate::output::note;
+use crate::error::MigrateError;
 
 const DIFFERS: &str = "the new cluster differs from etcd";
 const OUTDATED: &str = "the copy cannot be brought up to date";
@@ -32,17 +31,17 @@ impl Migration<'_> {
         &self,
         mut record: Record,
         baseline: Option<Baseline>,
-    ) -> Result<Record, CliError> {
+    ) -> Result<Record, MigrateError> {
         let etcd = &Store::connect(&self.source).await?;
         self.check_arguments(etcd, &record).await?;
         if baseline.is_none() {
             let mut findings = Findings::default();
             checks::source(&etcd.status().await?, &mut findings);
-            findings.conclude("etcd cannot be checked", "The new cluster is unchanged.")?;
+            findings.conclude(self.args.note, "etcd cannot be checked", "The new cluster is unchanged.")?;
             // The run that compared the keys has also compared the hashes, and the clients are waiting now.
             let depth = if record.compared && !record.verified { Depth::Revisions } else { Depth::Hashes };
             let needs_majority = !(record.compared || record.verified || self.args.allow_unreachable);
-            members::check(&self.endpoints, etcd, depth, needs_majority).await?;
+            members::check(&self.endpoints, etcd, depth, needs_majority, self.args.note).await?;
         }
         record.auth_enabled =
             record.auth_enabled.or(baseline.as_ref().map(|baseline| baseline.auth.is_enabled));
@@ -66,25 +65,19 @@ impl Migration<'_> {
         Ok(record)
     }
 
-    async fn check_arguments(&self, etcd: &Store, record: &Record) -> Result<(), CliError> {
+    async fn check_arguments(&self, etcd: &Store, record: &Record) -> Result<(), MigrateError> {
         let source = cluster_id(etcd.header().await?.cluster_id);
         if source != record.source {
-            return Err(CliError::Incomplete(format!(
-                "this cluster was migrated from the etcd cluster {}, but --endpoints names {source}: correct it, or migrate into a new cluster",
-                record.source
-            )));
+            return Err(MigrateError::OtherSource { recorded: record.source.clone(), found: source });
         }
         if self.args.keep_revisions && record.first_revision != record.revision {
-            return Err(CliError::Incomplete(format!(
-                "this cluster was migrated without --keep-revisions: omit the flag, or {} and migrate again",
-                self.reset()
-            )));
+            return Err(MigrateError::RevisionsNotKept(self.reset()));
         }
         Ok(())
     }
 
     /// Everything that can be done while etcd's clients run.
-    async fn prepare(&self, etcd: &Store, record: &mut Record) -> Result<(), CliError> {
+    async fn prepare(&self, etcd: &Store, record: &mut Record) -> Result<(), MigrateError> {
         let copy = &Store::connect(&self.target.0).await?;
         let mut findings = Findings::default();
         changes::auth(changes::auth_state(etcd, &self.args.data_dir).await?, record, &mut findings);
@@ -109,7 +102,7 @@ impl Migration<'_> {
             let findings = self.compare(etcd, copy, record, &Observed::default()).await?;
             self.conclude(findings, DIFFERS, false, record).await?;
             record.compared = true;
-            CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+            CatchUp { etcd, copy, target: &self.target, note: self.args.note }.run(record).await?;
         }
         record.history = history::up_to(&self.source, record.revision).await?;
         self.target.store(record).await?;
@@ -117,24 +110,26 @@ impl Migration<'_> {
     }
 
     /// Warns of the leases that would fail the last run.
-    pub(super) async fn announce_leases(&self, etcd: &Store) -> Result<(), CliError> {
+    pub(super) async fn announce_leases(&self, etcd: &Store) -> Result<(), MigrateError> {
         let (leases, mut findings) = (changes::observe(etcd).await?, Findings::default());
         Held::among(etcd, &leases, &self.args.unheld_prefix).await?.announce(&leases, &mut findings);
-        findings.conclude("", "")
+        findings.conclude(self.args.note, "", "")
     }
 
     /// Copies what has changed since an earlier run, if it can. That run's comparison counts only if etcd's history is still the same.
-    async fn catch_up(&self, etcd: &Store, copy: &Store, record: &mut Record) -> Result<(), CliError> {
+    async fn catch_up(&self, etcd: &Store, copy: &Store, record: &mut Record) -> Result<(), MigrateError> {
         let recorded = record.history.filter(|_| record.compared);
         let copied = async {
             if self.can_catch_up(copy, record).await? {
-                CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+                CatchUp { etcd, copy, target: &self.target, note: self.args.note }.run(record).await?;
             }
             Ok(())
         };
         let (is_unchanged, ()) = tokio::try_join!(history::is_unchanged(&self.source, recorded), copied)?;
         if record.compared && !is_unchanged {
-            note("Comparing all keys again, because etcd may have been restored since they were compared");
+            (self.args.note)(
+                "Comparing all keys again, because etcd may have been restored since they were compared",
+            );
             record.compared = false;
         }
         Ok(())
@@ -146,7 +141,7 @@ impl Migration<'_> {
         etcd: &Store,
         record: &mut Record,
         leases: Option<Observed>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), MigrateError> {
         let copy = &Store::connect(&self.target.0).await?;
         let quiet_until =
             tokio::time::Instant::now() + if leases.is_some() { Duration::ZERO } else { QUIET_PERIOD };
@@ -171,14 +166,14 @@ impl Migration<'_> {
         self.conclude(findings, DIFFERS, false, record).await?;
         // Leases have expired meanwhile. In the copy their locks would block the clients for another TTL.
         if etcd.header().await?.revision > record.revision && self.can_catch_up(copy, record).await? {
-            CatchUp { etcd, copy, target: &self.target }.run(record).await?;
+            CatchUp { etcd, copy, target: &self.target, note: self.args.note }.run(record).await?;
             self.check_unused(etcd, record).await?;
         }
         Ok(())
     }
 
     /// Whether the migration is unfinished, and no client has changed a key or a lease of the copy.
-    async fn can_catch_up(&self, copy: &Store, record: &Record) -> Result<bool, CliError> {
+    async fn can_catch_up(&self, copy: &Store, record: &Record) -> Result<bool, MigrateError> {
         let is_unwritten = copy.header().await?.revision == record.first_revision;
         let leases = lease_sum(&copy.leases().await?);
         Ok(self.target.is_migrating().await?
@@ -193,7 +188,7 @@ impl Migration<'_> {
         copy: &Store,
         record: &mut Record,
         leases: &Observed,
-    ) -> Result<Findings, CliError> {
+    ) -> Result<Findings, MigrateError> {
         let mut comparison = Comparison { etcd, copy, findings: Findings::default() };
         let leases = comparison.leases(leases).await?;
         if record.auth_enabled.is_none() {
@@ -205,22 +200,28 @@ impl Migration<'_> {
             let keys = comparison.keys(record).await?;
             let leases = if self.args.prepare { String::new() } else { format!(" leases {leases},") };
             if !comparison.findings.has_problem() {
-                note(&format!("Compared and equal: keys {keys},{leases} users {users}"));
+                (self.args.note)(&format!("Compared and equal: keys {keys},{leases} users {users}"));
             }
         }
         Ok(comparison.findings)
     }
 
     /// Fails if a client has changed anything in etcd since the copy, or may still hold a lease.
-    async fn check_unused(&self, etcd: &Store, record: &mut Record) -> Result<(), CliError> {
+    async fn check_unused(&self, etcd: &Store, record: &mut Record) -> Result<(), MigrateError> {
         let mut findings = Findings::default();
         // A writer is reported before the wait too, so that the clients do not pause in vain.
         changes::keys(etcd, record, &mut findings).await?;
         let held = Held::among(etcd, &changes::observe(etcd).await?, &self.args.unheld_prefix).await?;
         // With kept revisions, an expiry would spoil the copy.
         let awaited = if record.first_revision == record.revision { &Held::default() } else { &held };
-        let leases =
-            changes::leases(etcd, record.leases.get_or_insert_default(), awaited, &mut findings).await?;
+        let leases = changes::leases(
+            etcd,
+            record.leases.get_or_insert_default(),
+            awaited,
+            &mut findings,
+            self.args.note,
+        )
+        .await?;
         let revision = etcd.header().await?.revision;
         changes::keys(etcd, record, &mut findings).await?;
         let mut of_auth = Findings::default();
@@ -253,7 +254,7 @@ impl Migration<'_> {
         headline: &str,
         is_repairable: bool,
         record: &mut Record,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), MigrateError> {
         if findings.has_problem() {
             let leases = if record.verified { String::new() } else { format!(", and {LEASES_HELD}") };
             record.problem = format!(
@@ -270,7 +271,7 @@ impl Migration<'_> {
                 self.reset()
             )
         };
-        findings.conclude(headline, &remedy)
+        findings.conclude(self.args.note, headline, &remedy)
     }
 
     const fn reset(&self) -> &'static str {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use outrigger_connect::{ClientChannel, ConnectError};
+use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints};
 use outrigger_proto::etcdserverpb::auth_client::AuthClient;
 use outrigger_proto::etcdserverpb::cluster_client::ClusterClient;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
@@ -16,8 +16,7 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Streaming};
 
 use super::classify::Lifetime;
-use crate::connect::{Asked, Endpoints};
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 /// The first key, and as the end of a range, no end.
 pub(super) const NO_BOUND: Bytes = Bytes::from_static(&[0]);
@@ -39,7 +38,7 @@ pub(super) type Grants = BTreeMap<String, BTreeSet<String>>;
 pub(super) struct Store(Asked<ClientChannel>);
 
 impl Store {
-    pub(super) async fn connect(endpoints: &Endpoints) -> Result<Self, CliError> {
+    pub(super) async fn connect(endpoints: &Endpoints) -> Result<Self, MigrateError> {
         // The token may have expired during the previous step.
         endpoints.forget_token();
         Ok(Self(endpoints.client_port(|channel| channel).await?))
@@ -49,32 +48,32 @@ impl Store {
         KvClient::new(self.0.client.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(super) async fn next<T>(&self, stream: &mut Streaming<T>) -> Result<Option<T>, CliError> {
+    pub(super) async fn next<T>(&self, stream: &mut Streaming<T>) -> Result<Option<T>, MigrateError> {
         Ok(self.0.read(stream.message()).await?)
     }
 
     /// The header of a linearizable read.
-    pub(super) async fn header(&self) -> Result<pb::ResponseHeader, CliError> {
+    pub(super) async fn header(&self) -> Result<pb::ResponseHeader, MigrateError> {
         let request = pb::RangeRequest { key: NO_BOUND, count_only: true, ..<_>::default() };
         Ok(self.range(request).await?.header.unwrap_or_default())
     }
 
-    pub(super) async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, CliError> {
+    pub(super) async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, MigrateError> {
         Ok(self.0.read(self.kv().range(request)).await?.into_inner())
     }
 
     /// The key at a revision, with version 0 if it does not exist.
-    pub(super) async fn get(&self, key: Bytes, revision: i64) -> Result<KeyValue, CliError> {
+    pub(super) async fn get(&self, key: Bytes, revision: i64) -> Result<KeyValue, MigrateError> {
         let request = pb::RangeRequest { key: key.clone(), revision, serializable: true, ..<_>::default() };
         Ok(self.range(request).await?.kvs.pop().unwrap_or(KeyValue { key, ..KeyValue::default() }))
     }
 
-    pub(super) async fn members(&self) -> Result<Vec<pb::Member>, CliError> {
+    pub(super) async fn members(&self) -> Result<Vec<pb::Member>, MigrateError> {
         let mut client = ClusterClient::new(self.0.client.clone());
         Ok(self.0.read(client.member_list(pb::MemberListRequest::default())).await?.into_inner().members)
     }
 
-    pub(super) async fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, CliError> {
+    pub(super) async fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, MigrateError> {
         let mut client = MaintenanceClient::new(self.0.client.clone());
         Ok(self.0.read(client.hash_kv(pb::HashKvRequest { revision })).await?.into_inner())
     }
@@ -82,7 +81,7 @@ impl Store {
     pub(super) async fn all_keys(
         &self,
         revision: i64,
-    ) -> Result<Streaming<pb::RangeStreamResponse>, CliError> {
+    ) -> Result<Streaming<pb::RangeStreamResponse>, MigrateError> {
         let request = pb::RangeRequest { key: NO_BOUND, range_end: NO_BOUND, revision, ..<_>::default() };
         Ok(self.0.read(self.kv().range_stream(request)).await?.into_inner())
     }
@@ -90,7 +89,7 @@ impl Store {
     pub(super) async fn events_from(
         &self,
         start_revision: i64,
-    ) -> Result<Streaming<pb::WatchResponse>, CliError> {
+    ) -> Result<Streaming<pb::WatchResponse>, MigrateError> {
         let create = pb::WatchCreateRequest {
             key: NO_BOUND,
             range_end: NO_BOUND,
@@ -110,17 +109,17 @@ impl Store {
             .into_inner())
     }
 
-    pub(super) async fn status(&self) -> Result<pb::StatusResponse, CliError> {
+    pub(super) async fn status(&self) -> Result<pb::StatusResponse, MigrateError> {
         let mut client = MaintenanceClient::new(self.0.client.clone());
         Ok(self.0.read(client.status(pb::StatusRequest {})).await?.into_inner())
     }
 
-    pub(super) async fn snapshot(&self) -> Result<Streaming<pb::SnapshotResponse>, CliError> {
+    pub(super) async fn snapshot(&self) -> Result<Streaming<pb::SnapshotResponse>, MigrateError> {
         let mut client = MaintenanceClient::new(self.0.client.clone());
         Ok(self.0.read(client.snapshot(pb::SnapshotRequest {})).await?.into_inner())
     }
 
-    pub(super) async fn leases(&self) -> Result<BTreeSet<i64>, CliError> {
+    pub(super) async fn leases(&self) -> Result<BTreeSet<i64>, MigrateError> {
         let mut client =
             LeaseClient::new(self.0.client.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         let listed = self.0.read(client.lease_leases(pb::LeaseLeasesRequest {})).await?;
@@ -128,37 +127,37 @@ impl Store {
     }
 
     /// `None` if the lease has ended.
-    pub(super) async fn lifetime(&self, id: i64) -> Result<Option<Lifetime>, CliError> {
+    pub(super) async fn lifetime(&self, id: i64) -> Result<Option<Lifetime>, MigrateError> {
         let lease = self.time_to_live(pb::LeaseTimeToLiveRequest { id, keys: false }).await?;
         Ok((lease.granted_ttl > 0)
             .then_some(Lifetime { granted_seconds: lease.granted_ttl, left_seconds: lease.ttl }))
     }
 
-    pub(super) async fn attached_keys(&self, id: i64) -> Result<Vec<Bytes>, CliError> {
+    pub(super) async fn attached_keys(&self, id: i64) -> Result<Vec<Bytes>, MigrateError> {
         Ok(self.time_to_live(pb::LeaseTimeToLiveRequest { id, keys: true }).await?.keys)
     }
 
     async fn time_to_live(
         &self,
         request: pb::LeaseTimeToLiveRequest,
-    ) -> Result<pb::LeaseTimeToLiveResponse, CliError> {
+    ) -> Result<pb::LeaseTimeToLiveResponse, MigrateError> {
         let mut client =
             LeaseClient::new(self.0.client.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         Ok(self.0.read(client.lease_time_to_live(request)).await?.into_inner())
     }
 
-    pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), CliError> {
+    pub(super) async fn grant(&self, id: i64, ttl: i64) -> Result<(), MigrateError> {
         let mut client = LeaseClient::new(self.0.client.clone());
         Ok(self.0.read(client.lease_grant(pb::LeaseGrantRequest { id, ttl })).await.map(drop)?)
     }
 
-    pub(super) async fn revoke(&self, id: i64) -> Result<(), CliError> {
+    pub(super) async fn revoke(&self, id: i64) -> Result<(), MigrateError> {
         let mut client = LeaseClient::new(self.0.client.clone());
         Ok(self.0.read(client.lease_revoke(pb::LeaseRevokeRequest { id })).await.map(drop)?)
     }
 
     /// `None` before etcd 3.5.
-    pub(super) async fn auth_status(&self) -> Result<Option<pb::AuthStatusResponse>, CliError> {
+    pub(super) async fn auth_status(&self) -> Result<Option<pb::AuthStatusResponse>, MigrateError> {
         let mut client = AuthClient::new(self.0.client.clone());
         match self.0.read(client.auth_status(pb::AuthStatusRequest {})).await {
             Err(ConnectError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
@@ -166,7 +165,7 @@ impl Store {
         }
     }
 
-    pub(super) async fn users(&self, is_wanted: impl Fn(&String) -> bool) -> Result<Grants, CliError> {
+    pub(super) async fn users(&self, is_wanted: impl Fn(&String) -> bool) -> Result<Grants, MigrateError> {
         let (mut client, mut users) = (AuthClient::new(self.0.client.clone()), Grants::new());
         let listed = self.0.read(client.user_list(pb::AuthUserListRequest {})).await?.into_inner();
         for name in listed.users.into_iter().filter(is_wanted) {
@@ -176,7 +175,7 @@ impl Store {
         Ok(users)
     }
 
-    pub(super) async fn roles(&self, is_wanted: impl Fn(&String) -> bool) -> Result<Grants, CliError> {
+    pub(super) async fn roles(&self, is_wanted: impl Fn(&String) -> bool) -> Result<Grants, MigrateError> {
         let (mut client, mut roles) = (AuthClient::new(self.0.client.clone()), Grants::new());
         let listed = self.0.read(client.role_list(pb::AuthRoleListRequest {})).await?.into_inner();
         for name in listed.roles.into_iter().filter(is_wanted) {

@@ -14,8 +14,7 @@ use super::holders::Held;
 use super::members::{self, Depth};
 use super::store::Store;
 use super::{Migration, WRITTEN, checks};
-use crate::error::CliError;
-use crate::output::note;
+use crate::error::MigrateError;
 
 const REFUSED: &str = "etcd cannot be migrated yet";
 const UNCHANGED: &str = "Nothing was copied.";
@@ -37,13 +36,13 @@ struct Snapshot {
 
 impl Migration<'_> {
     /// The checks of `--dry-run`.
-    pub(super) async fn check_only(&self) -> Result<(), CliError> {
+    pub(super) async fn check_only(&self) -> Result<(), MigrateError> {
         self.check(&self.snapshot().await?).await?;
         self.announce_leases(&Store::connect(&self.source).await?).await
     }
 
     /// Unless the run only prepares, etcd's clients must be stopped.
-    pub(super) async fn copy(&mut self) -> Result<Baseline, CliError> {
+    pub(super) async fn copy(&mut self) -> Result<Baseline, MigrateError> {
         if !self.is_confirmed && !self.args.prepare {
             self.check_only().await?;
             self.confirm()?;
@@ -67,14 +66,14 @@ impl Migration<'_> {
         let (checked, staged) = tokio::join!(checked, self.target.stage(&snapshot.download, first, approval));
         let staged = checked.and(staged)?;
         drop(snapshot.download);
-        note(&format!("Copied {} bytes; bootstrapping the cluster", staged.bytes));
+        (self.args.note)(&format!("Copied {} bytes; bootstrapping the cluster", staged.bytes));
         if self.managed.is_none() {
             self.target.bootstrap(&snapshot.members, staged).await?;
         }
         Ok(snapshot.baseline)
     }
 
-    async fn snapshot(&self) -> Result<Snapshot, CliError> {
+    async fn snapshot(&self) -> Result<Snapshot, MigrateError> {
         let members = self.target.empty_members(&self.args.members).await?;
         let etcd = Store::connect(&self.source).await?;
         let (status, mut findings) = (etcd.status().await?, Findings::default());
@@ -85,7 +84,7 @@ impl Migration<'_> {
             findings
                 .problem(format!("--prepare needs 0.4.0 or later, and {} runs {}", old.name, old.version));
         }
-        findings.conclude(REFUSED, UNCHANGED)?;
+        findings.conclude(self.args.note, REFUSED, UNCHANGED)?;
         let auth = changes::auth_state(&etcd, &self.args.data_dir).await?;
         let baseline = Baseline { auth, leases: changes::observe(&etcd).await? };
         let origin = v1::Migration {
@@ -97,13 +96,22 @@ impl Migration<'_> {
         let download = Download::from(&etcd, status.db_size.unsigned_abs(), &self.args.data_dir);
         let (download, ()) = tokio::try_join!(
             download,
-            members::check(&self.endpoints, &etcd, Depth::Hashes, !self.args.allow_unreachable)
+            members::check(
+                &self.endpoints,
+                &etcd,
+                Depth::Hashes,
+                !self.args.allow_unreachable,
+                self.args.note
+            )
         )?;
         Ok(Snapshot { download, version: status.version, origin, baseline, members })
     }
 
     /// Checks that the members can take the snapshot. Returns its revision.
-    async fn check(&self, Snapshot { download, version, members, .. }: &Snapshot) -> Result<i64, CliError> {
+    async fn check(
+        &self,
+        Snapshot { download, version, members, .. }: &Snapshot,
+    ) -> Result<i64, MigrateError> {
         let (path, keep_revisions) = (download.path(), self.args.keep_revisions);
         let measured = tokio::task::spawn_blocking(move || {
             let mut file = Verified::open_checked(&path, None, u64::MAX)?;
@@ -112,9 +120,11 @@ impl Migration<'_> {
             }
             file.needs().map(|needs| (needs, file.found))
         });
-        let (needs, found) = measured.await.map_err(|error| CliError::Runtime(error.into()))??;
+        let (needs, found) = measured.await.map_err(|error| MigrateError::Runtime(error.into()))??;
         let Found { keys, leases, users, revision, .. } = found;
-        note(&format!("etcd {version} at revision {revision}: keys {keys}, leases {leases}, users {users}"));
+        (self.args.note)(&format!(
+            "etcd {version} at revision {revision}: keys {keys}, leases {leases}, users {users}"
+        ));
         let mut findings = Findings::default();
         for member in members {
             checks::limits(&needs, member, self.managed.is_some(), &mut findings);
@@ -123,12 +133,12 @@ impl Migration<'_> {
         if keep_revisions && leases > 0 {
             findings.warn("with --keep-revisions, no leased key may expire in etcd between the copy and etcd's shutdown".to_owned());
         }
-        findings.conclude(REFUSED, UNCHANGED)?;
+        findings.conclude(self.args.note, REFUSED, UNCHANGED)?;
         Ok(revision)
     }
 
     /// A change that is found now leaves the members empty.
-    async fn check_unchanged(&self, snapshot: &Snapshot, revision: i64) -> Result<(), CliError> {
+    async fn check_unchanged(&self, snapshot: &Snapshot, revision: i64) -> Result<(), MigrateError> {
         let etcd = Store::connect(&self.source).await?;
         let record = Record {
             revision,
@@ -141,7 +151,11 @@ impl Migration<'_> {
         changes::auth(changes::auth_state(&etcd, &self.args.data_dir).await?, &record, &mut findings);
         changes::keys(&etcd, &record, &mut findings).await?;
         if findings.has_problem() {
-            findings.conclude(WRITTEN, "Nothing was copied. Stop the writers, and run the command again.")?;
+            findings.conclude(
+                self.args.note,
+                WRITTEN,
+                "Nothing was copied. Stop the writers, and run the command again.",
+            )?;
         }
         // After the copy, such a lease could not end without a new revision.
         if self.args.keep_revisions {

@@ -12,7 +12,7 @@ use outrigger_text::Progress;
 use ring::digest;
 
 use super::store::Store;
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 /// This file, the staged copy, and the cluster's first snapshot. The first is closed before the last is written.
 const COPIES_AT_ONCE: u64 = 2;
@@ -25,17 +25,17 @@ pub(super) struct Download {
 }
 
 impl Download {
-    pub(super) async fn from(etcd: &Store, expected_bytes: u64, dir: &Path) -> Result<Self, CliError> {
-        let failed = |source| CliError::File { path: dir.to_owned(), done: "written", source };
+    pub(super) async fn from(etcd: &Store, expected_bytes: u64, dir: &Path) -> Result<Self, MigrateError> {
+        let failed = |source| MigrateError::File { path: dir.to_owned(), done: "written", source };
         let volume = rustix::fs::statvfs(dir).map_err(io::Error::from).map_err(failed)?;
         let (free, needed) =
             (volume.f_bavail.saturating_mul(volume.f_frsize), expected_bytes.saturating_mul(COPIES_AT_ONCE));
         if free < needed {
-            return Err(CliError::Incomplete(format!(
-                "the copy needs {} MiB in {dir:?}, and {} MiB are free: expand the volume (spec.storage.size), or compact and defragment etcd",
-                needed.div_ceil(1 << 20),
-                free >> 20
-            )));
+            return Err(MigrateError::NoSpace {
+                dir: dir.to_owned(),
+                needed_mib: needed.div_ceil(1 << 20),
+                free_mib: free >> 20,
+            });
         }
         let mut file = unlinked(dir).map_err(failed)?;
         let progress = Progress::always("Reading etcd's snapshot");
@@ -50,16 +50,14 @@ impl Download {
             progress.add(part.blob.len());
         }
         if !is_whole {
-            return Err(CliError::Incomplete(
-                "etcd's snapshot does not match its checksum: run the command again".to_owned(),
-            ));
+            return Err(MigrateError::Checksum);
         }
         Ok(Self { bytes: file.stream_position().map_err(failed)?, file, sha256: sum.finish() })
     }
 
     /// Reads the file, but its end only after the approval.
-    pub(super) fn reader(&self, approval: Receiver<()>) -> Result<impl Read + use<>, CliError> {
-        let file = File::open(self.path()).map_err(|source| CliError::File {
+    pub(super) fn reader(&self, approval: Receiver<()>) -> Result<impl Read + use<>, MigrateError> {
+        let file = File::open(self.path()).map_err(|source| MigrateError::File {
             path: self.path(),
             done: "read",
             source,

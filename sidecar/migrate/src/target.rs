@@ -4,7 +4,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use bytes::Bytes;
-use outrigger_connect::{ConnectError, transmit};
+use outrigger_connect::{ConnectError, Endpoints, address, transmit};
 use outrigger_core::membership::metadata::MIGRATING_KEY;
 use outrigger_proto::Message as _;
 use outrigger_proto::ancestry::cluster_id;
@@ -18,8 +18,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::download::Download;
-use crate::connect::{Endpoints, address};
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 /// For each of staging, loading and replicating the snapshot.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -28,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 pub(super) struct Target(pub(super) Endpoints);
 
 impl Target {
-    pub(super) async fn status(&self) -> Result<v1::StatusResponse, CliError> {
+    pub(super) async fn status(&self) -> Result<v1::StatusResponse, MigrateError> {
         let admin = self.0.admin().await.map_err(|error| {
             let ConnectError::Unreachable { endpoint, source, .. } = error else { return error };
             ConnectError::Silent {
@@ -46,7 +45,7 @@ impl Target {
     pub(super) async fn empty_members(
         &self,
         addresses: &[String],
-    ) -> Result<Vec<v1::StatusResponse>, CliError> {
+    ) -> Result<Vec<v1::StatusResponse>, MigrateError> {
         let mut members = vec![self.status().await?];
         let mut is_listed = addresses.is_empty();
         for given in addresses {
@@ -59,37 +58,29 @@ impl Target {
                 None => members.push(status),
                 Some(0) if !is_listed => is_listed = true,
                 Some(_) => {
-                    return Err(CliError::Usage(format!(
-                        "--members has {} twice: list each member once",
-                        status.name
-                    )));
+                    return Err(MigrateError::ListedTwice(status.name));
                 }
             }
         }
         if !is_listed {
-            return Err(CliError::Usage(
-                "--members lacks the member of --data-dir: list all members".to_owned(),
-            ));
+            return Err(MigrateError::OwnMemberUnlisted);
         }
         for member in &members {
             if member.phase() != Phase::Empty {
                 return Err(not_empty(member));
             }
             if member.limits.is_none() {
-                return Err(CliError::Incomplete(format!(
-                    "{} runs {}: update it to 0.3.0 or later",
-                    member.name, member.version
-                )));
+                return Err(MigrateError::OldMember {
+                    name: member.name.clone(),
+                    version: member.version.clone(),
+                });
             }
         }
         let mut sizes = members.iter().filter_map(|member| Some((&member.name, member.limits?.cluster_size)));
         if let Some((name, size)) =
             sizes.find(|(_, size)| !addresses.is_empty() && *size as usize != members.len())
         {
-            return Err(CliError::Usage(format!(
-                "--members lists {}, but {name} runs with --cluster-size {size}: list all members, or correct that flag",
-                members.len()
-            )));
+            return Err(MigrateError::WrongSize { listed: members.len(), name: name.clone(), size });
         }
         Ok(members)
     }
@@ -99,7 +90,7 @@ impl Target {
         download: &Download,
         first: v1::StageRequest,
         approval: Receiver<()>,
-    ) -> Result<v1::Staged, CliError> {
+    ) -> Result<v1::Staged, MigrateError> {
         let first = v1::StageRequest {
             member_id: self.status().await?.member_id,
             total_bytes: download.bytes,
@@ -120,7 +111,7 @@ impl Target {
         &self,
         members: &[v1::StatusResponse],
         staged: v1::Staged,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), MigrateError> {
         let _progress = Progress::always("Loading the snapshot");
         let seed = |member: &v1::StatusResponse| v1::Member {
             id: member.member_id,
@@ -146,7 +137,7 @@ impl Target {
     }
 
     /// Waits until the cluster serves, and returns what it was migrated from. `forms`: no operator completes the bootstrap.
-    pub(super) async fn serving(&self, forms: bool) -> Result<Record, CliError> {
+    pub(super) async fn serving(&self, forms: bool) -> Result<Record, MigrateError> {
         let (_progress, started) =
             (Progress::always("Waiting for the members to load the data"), Instant::now());
         loop {
@@ -157,9 +148,7 @@ impl Target {
             let is_dropped = status.cluster_id == 0 && status.staged.is_none();
             if is_dropped || status.phase() == Phase::Faulted || started.elapsed() > STEP_TIMEOUT {
                 let v1::StatusResponse { name, waiting_for, fault, .. } = status;
-                return Err(CliError::Incomplete(format!(
-                    "{name} has not completed the bootstrap ({fault}{waiting_for}): see its log, and run the command again"
-                )));
+                return Err(MigrateError::NotBootstrapped { name, fault, waiting_for });
             }
             let has_all = status.conf_state.as_ref().is_some_and(|state| {
                 state.voters.len() == status.roster.len() && state.voters_outgoing.is_empty()
@@ -179,7 +168,7 @@ impl Target {
         }
     }
 
-    pub(super) async fn record(&self, status: &v1::StatusResponse) -> Result<Record, CliError> {
+    pub(super) async fn record(&self, status: &v1::StatusResponse) -> Result<Record, MigrateError> {
         let record =
             self.get(METADATA_KEY).await?.and_then(|json| serde_json::from_slice::<Record>(&json).ok());
         record
@@ -187,17 +176,17 @@ impl Target {
             .ok_or_else(|| not_empty(status))
     }
 
-    pub(super) async fn store(&self, record: &Record) -> Result<(), CliError> {
+    pub(super) async fn store(&self, record: &Record) -> Result<(), MigrateError> {
         self.set(METADATA_KEY, Some(serde_json::json!(record).to_string().into())).await
     }
 
     /// Whether the cluster still waits for the end of its migration. One that release 0.3.0 has bootstrapped never does.
-    pub(super) async fn is_migrating(&self) -> Result<bool, CliError> {
+    pub(super) async fn is_migrating(&self) -> Result<bool, MigrateError> {
         Ok(self.get(MIGRATING_KEY).await?.is_some())
     }
 
     /// Ends the migration. Every lease starts to count down from its full TTL.
-    pub(super) async fn release_leases(&self) -> Result<(), CliError> {
+    pub(super) async fn release_leases(&self) -> Result<(), MigrateError> {
         if self.is_migrating().await? { self.set(MIGRATING_KEY, None).await } else { Ok(()) }
     }
 
@@ -205,7 +194,7 @@ impl Target {
         &self,
         revision: i64,
         pairs: impl Iterator<Item = &KeyValue>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), MigrateError> {
         let request =
             v1::AmendRequest { revision, pairs: pairs.map(|pair| pair.encode_to_vec().into()).collect() };
         let mut admin = self.0.admin().await?;
@@ -213,7 +202,7 @@ impl Target {
         response.map(drop).map_err(|status| admin.refused(&status).into())
     }
 
-    async fn get(&self, key: &str) -> Result<Option<Bytes>, CliError> {
+    async fn get(&self, key: &str) -> Result<Option<Bytes>, MigrateError> {
         let admin = self.0.admin().await?;
         match admin
             .read(admin.client.clone().get_metadata(v1::GetMetadataRequest { key: key.to_owned() }))
@@ -224,7 +213,7 @@ impl Target {
         }
     }
 
-    async fn set(&self, key: &str, value: Option<Bytes>) -> Result<(), CliError> {
+    async fn set(&self, key: &str, value: Option<Bytes>) -> Result<(), MigrateError> {
         let request = v1::SetMetadataRequest { key: key.to_owned(), value };
         let mut admin = self.0.admin().await?;
         let response = admin.within.answer(admin.client.set_metadata(request)).await;
@@ -232,10 +221,6 @@ impl Target {
     }
 }
 
-fn not_empty(member: &v1::StatusResponse) -> CliError {
-    CliError::Incomplete(format!(
-        "{} already belongs to a cluster, whose data is never overwritten: use a new RaftCluster with spec.bootstrap.restoreFrom.upload, \
-         or members that run on empty data directories without --found",
-        member.name
-    ))
+fn not_empty(member: &v1::StatusResponse) -> MigrateError {
+    MigrateError::NotEmpty(member.name.clone())
 }

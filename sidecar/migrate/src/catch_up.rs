@@ -16,8 +16,7 @@ use outrigger_proto::mvccpb::KeyValue;
 use super::findings::quoted;
 use super::store::{NO_BOUND, PAGE_KEYS, REQUESTS_AT_ONCE, Store, key_after};
 use super::target::Target;
-use crate::error::CliError;
-use crate::output::note;
+use crate::error::MigrateError;
 
 /// With one more key, a batch still fits the smallest request limit.
 const BATCH_BYTES: usize = 60 << 10;
@@ -28,6 +27,7 @@ pub(super) struct CatchUp<'a> {
     pub(super) etcd: &'a Store,
     pub(super) copy: &'a Store,
     pub(super) target: &'a Target,
+    pub(super) note: fn(&str),
 }
 
 /// The changes that are not sent yet. A deleted key has version 0.
@@ -47,7 +47,7 @@ pub(super) fn lease_sum(leases: &BTreeSet<i64>) -> i64 {
 
 impl CatchUp<'_> {
     /// Copies the leases, and the keys too unless revisions are kept. The copy must still be at its first revision.
-    pub(super) async fn run(&self, record: &mut Record) -> Result<(), CliError> {
+    pub(super) async fn run(&self, record: &mut Record) -> Result<(), MigrateError> {
         // A lease of a key at `revision` is in one of the two lists, unless its whole life lies between them.
         let mut leases = self.etcd.leases().await?;
         let revision = self.etcd.header().await?.revision;
@@ -75,14 +75,14 @@ impl CatchUp<'_> {
         let mut batch = Batch { first_revision: record.first_revision, leases, ..Batch::default() };
         if revision > record.revision {
             if !self.follow_events(record.revision, revision, &mut batch).await? {
-                note(
+                (self.note)(
                     "etcd has compacted its changes since the copy, or one is too large, so all keys are compared",
                 );
                 self.compare_pages(revision, &mut batch).await?;
             }
             self.flush(&mut batch).await?;
             self.check_count(revision).await?;
-            note(&format!("Copied {} changes, up to revision {revision}", batch.sent));
+            (self.note)(&format!("Copied {} changes, up to revision {revision}", batch.sent));
         }
         // Their keys are deleted by now, so this creates no revision.
         let revocations = stream::iter(copied.difference(&batch.leases)).map(|id| self.copy.revoke(*id));
@@ -93,11 +93,11 @@ impl CatchUp<'_> {
     }
 
     /// Returns false if etcd no longer has the events, or one is too large. Its key may have been overwritten since.
-    async fn follow_events(&self, after: i64, until: i64, batch: &mut Batch) -> Result<bool, CliError> {
+    async fn follow_events(&self, after: i64, until: i64, batch: &mut Batch) -> Result<bool, MigrateError> {
         let mut events = self.etcd.events_from(after + 1).await?;
         // An etcd that has compacted exactly this revision may have dropped its deletions without saying so.
         let is_readable = RangeRequest { key: NO_BOUND, revision: after, count_only: true, ..<_>::default() };
-        if let Err(CliError::Connect(ConnectError::Refused { code: tonic::Code::OutOfRange, .. })) =
+        if let Err(MigrateError::Connect(ConnectError::Refused { code: tonic::Code::OutOfRange, .. })) =
             self.etcd.range(is_readable).await
         {
             return Ok(false);
@@ -120,7 +120,7 @@ impl CatchUp<'_> {
     }
 
     /// Finds the changed keys by their revisions, without reading the values of the others.
-    async fn compare_pages(&self, revision: i64, batch: &mut Batch) -> Result<(), CliError> {
+    async fn compare_pages(&self, revision: i64, batch: &mut Batch) -> Result<(), MigrateError> {
         self.flush(batch).await?;
         let mut next = Some(NO_BOUND);
         while let Some(key) = next {
@@ -145,13 +145,10 @@ impl CatchUp<'_> {
         Ok(())
     }
 
-    async fn push(&self, kv: KeyValue, batch: &mut Batch) -> Result<(), CliError> {
+    async fn push(&self, kv: KeyValue, batch: &mut Batch) -> Result<(), MigrateError> {
         let bytes = kv.encoded_len() + 4;
         if bytes > MAX_PAIR_BYTES {
-            return Err(CliError::Incomplete(format!(
-                "{} was written with more than 4 MiB after etcd's snapshot, which cannot be copied later: delete or shorten it in etcd, or migrate into a new cluster without --prepare",
-                quoted(&kv.key)
-            )));
+            return Err(MigrateError::TooLarge(quoted(&kv.key)));
         }
         if batch.bytes + bytes > BATCH_BYTES || batch.pairs.len() == MAX_AMENDED_KEYS {
             self.flush(batch).await?;
@@ -168,7 +165,7 @@ impl CatchUp<'_> {
     }
 
     /// Sends the batch, and reads each key back.
-    async fn flush(&self, batch: &mut Batch) -> Result<(), CliError> {
+    async fn flush(&self, batch: &mut Batch) -> Result<(), MigrateError> {
         let pairs = std::mem::take(&mut batch.pairs);
         batch.bytes = 0;
         batch.sent += pairs.len();
@@ -180,15 +177,12 @@ impl CatchUp<'_> {
             if self.copy.get(expected.key.clone(), 0).await? == *expected {
                 return Ok(());
             }
-            Err(CliError::Incomplete(format!(
-                "{} differs from etcd after it was copied",
-                quoted(&expected.key)
-            )))
+            Err(MigrateError::KeyDiffers(quoted(&expected.key)))
         };
         stream::iter(pairs.values()).map(check).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
     }
 
-    async fn check_count(&self, revision: i64) -> Result<(), CliError> {
+    async fn check_count(&self, revision: i64) -> Result<(), MigrateError> {
         let count = |revision| RangeRequest {
             key: NO_BOUND,
             range_end: NO_BOUND,
@@ -201,9 +195,6 @@ impl CatchUp<'_> {
         if original.count == copied.count {
             return Ok(());
         }
-        Err(CliError::Incomplete(format!(
-            "etcd has {} keys at revision {revision}, and the copy has {}, as after a restore of etcd: migrate into a new cluster",
-            original.count, copied.count
-        )))
+        Err(MigrateError::CountDiffers { revision, original: original.count, copied: copied.count })
     }
 }

@@ -10,11 +10,12 @@ mod classify;
 mod compare;
 mod copy;
 mod download;
+mod error;
 mod findings;
 mod history;
 mod holders;
-mod input;
 mod members;
+mod options;
 mod source;
 mod store;
 mod target;
@@ -22,19 +23,16 @@ mod verify;
 
 use std::time::{Duration, Instant};
 
-use outrigger_connect::ConnectError;
+use outrigger_connect::{ConnectError, Endpoints};
 use outrigger_proto::migration::Record;
 use outrigger_proto::v1;
 use outrigger_settings::migrate::Managed;
 use outrigger_text::error_chain;
 use tonic::Code;
 
+pub use self::error::MigrateError;
+pub use self::options::Options;
 use self::target::Target;
-use crate::args::endpoints::EndpointArgs;
-use crate::args::migrate::MigrateArgs;
-use crate::connect::Endpoints;
-use crate::error::CliError;
-use crate::output::{Format, Output, note};
 
 /// Released scripts look for these words, although a lease or a user may be what has changed.
 const WRITTEN: &str = "etcd was written after its snapshot";
@@ -45,7 +43,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_OUTAGE: Duration = Duration::from_secs(15);
 
 struct Migration<'a> {
-    args: &'a MigrateArgs,
+    args: &'a Options,
     /// All of `--endpoints`.
     endpoints: Endpoints,
     /// The member of etcd that is read.
@@ -59,50 +57,26 @@ struct Migration<'a> {
     served_at: Option<Instant>,
 }
 
-pub(super) async fn migrate(
-    flags: EndpointArgs,
-    args: &MigrateArgs,
-    mut output: Output,
-) -> Result<(), CliError> {
-    let mut flags = flags.options()?;
-    let managed = if args.from_plugin {
-        Some(input::from_plugin(&mut flags)?)
-    } else if args.accept {
-        None
-    } else {
-        input::from_user(&mut flags).map(|()| None)?
-    };
-    let endpoints = Endpoints::new(&flags, None)?;
+/// Continues a migration from where the new cluster stands. `endpoints` are those of etcd. Returns `None` after a dry run.
+///
+/// # Errors
+/// If a check or a request fails. It is safe to run the migration again.
+pub async fn migrate(endpoints: Endpoints, args: &Options) -> Result<Option<Record>, MigrateError> {
+    let managed = args.managed.clone();
     let target = Target(endpoints.on_socket(&args.data_dir));
     let source = endpoints.clone();
     let mut migration =
         Migration { args, endpoints, source, target, managed, is_confirmed: args.yes, served_at: None };
     let record =
         if args.accept { migration.accept().await.map(Some) } else { migration.run_with_retries().await };
-    let record = match record {
-        Ok(record) => record.map(|record| Record { leases: None, ..record }),
-        Err(error) => return Err(migration.explain(error).await),
-    };
-    if output.format() == Format::Json {
-        return Ok(output.json(&serde_json::json!({ "migration": record }))?);
+    match record {
+        Ok(record) => Ok(record.map(|record| Record { leases: None, ..record })),
+        Err(error) => Err(migration.explain(error).await),
     }
-    Ok(output.line(&match record {
-        None => "The checks passed. Nothing was copied yet.".to_owned(),
-        Some(Record { revision, .. }) if args.accept => format!(
-            "Accepted without a check. What etcd has changed after revision {revision} was not copied, and no later run copies it. Leases now count down."
-        ),
-        Some(Record { revision, verified: false, .. }) => format!(
-            "Prepared, up to revision {revision}. Do not switch any client yet. Stop everything that writes to etcd or holds a lease in it, then run the command without --prepare."
-        ),
-        Some(Record { revision, first_revision, accepted_revision, .. }) if revision == first_revision && accepted_revision <= revision => format!(
-            "Migrated, and etcd is still at revision {revision}. Stop etcd now, then switch the clients: a watcher that gets one more event from etcd would miss one here."
-        ),
-        Some(record) => format!("Migrated, and no client has written to etcd since revision {}. Switch the clients; watchers will list again.", record.settled_revision()),
-    })?)
 }
 
 impl Migration<'_> {
-    async fn run_with_retries(&mut self) -> Result<Option<Record>, CliError> {
+    async fn run_with_retries(&mut self) -> Result<Option<Record>, MigrateError> {
         let mut failing_since = Instant::now();
         for _ in 0..MAX_RETRIES {
             let started = Instant::now();
@@ -114,7 +88,7 @@ impl Migration<'_> {
                         return Err(error);
                     }
                     let cause = error_chain(&error);
-                    note(&format!("Trying again: {}", cause.lines().next().unwrap_or_default()));
+                    (self.args.note)(&format!("Trying again: {}", cause.lines().next().unwrap_or_default()));
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 ended => return ended,
@@ -124,15 +98,15 @@ impl Migration<'_> {
     }
 
     /// Whether an election, the restart of a member or a compaction explains the error. An endpoint that never worked is a typo.
-    fn may_pass(&self, error: &CliError) -> bool {
+    fn may_pass(&self, error: &MigrateError) -> bool {
         if error.is_connect(ConnectError::is_transport) || error.is_connect(ConnectError::is_stale_token) {
             return self.served_at.is_some();
         }
-        matches!(error, CliError::Connect(ConnectError::Refused { code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::OutOfRange, text, .. }) if !text.contains("learner"))
+        matches!(error, MigrateError::Connect(ConnectError::Refused { code: Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::OutOfRange, text, .. }) if !text.contains("learner"))
     }
 
     /// Continues from where the new cluster stands. Returns `None` if nothing was copied.
-    async fn run(&mut self) -> Result<Option<Record>, CliError> {
+    async fn run(&mut self) -> Result<Option<Record>, MigrateError> {
         self.source = source::choose(&self.endpoints).await?;
         self.served_at = Some(Instant::now());
         let status = self.target.status().await?;
@@ -140,10 +114,7 @@ impl Migration<'_> {
         let is_empty =
             status.phase() == v1::Phase::Empty && !(status.is_staged_migration && self.managed.is_some());
         if self.args.dry_run && !is_empty {
-            return Err(CliError::Incomplete(
-                "the members have data already: run the command without --dry-run to verify a migration"
-                    .to_owned(),
-            ));
+            return Err(MigrateError::DryRunTooLate);
         }
         if self.args.dry_run {
             return self.check_only().await.map(|()| None);
@@ -164,23 +135,18 @@ impl Migration<'_> {
         self.verify(record, baseline).await.map(Some)
     }
 
-    fn confirm(&mut self) -> Result<(), CliError> {
-        if !self.is_confirmed {
-            input::confirm()?;
+    fn confirm(&mut self) -> Result<(), MigrateError> {
+        if !self.is_confirmed && !(self.args.confirm)() {
+            return Err(MigrateError::NotConfirmed);
         }
         self.is_confirmed = true;
         Ok(())
     }
 
-    async fn accept(&self) -> Result<Record, CliError> {
+    async fn accept(&self) -> Result<Record, MigrateError> {
         let status = self.target.status().await?;
         let record = if status.formed { self.target.record(&status).await.ok() } else { None };
-        let record = record.ok_or_else(|| {
-            CliError::Incomplete(format!(
-                "{} has no migrated data to accept: run the command without --accept",
-                status.name
-            ))
-        })?;
+        let record = record.ok_or_else(|| MigrateError::NothingToAccept(status.name.clone()))?;
         let record = record.accepted();
         self.target.store(&record).await?;
         self.target.release_leases().await?;
@@ -188,11 +154,11 @@ impl Migration<'_> {
     }
 
     /// Replaces the remedies that are meant for Outrigger's own members.
-    async fn explain(&self, error: CliError) -> CliError {
+    async fn explain(&self, error: MigrateError) -> MigrateError {
         if error.is_connect(ConnectError::lacks_permission) {
-            return CliError::Incomplete("etcd has denied the request: pass --user, or --cert and --key, for a user with the role root".to_owned());
+            return MigrateError::Denied;
         }
-        if let CliError::Connect(ConnectError::Refused {
+        if let MigrateError::Connect(ConnectError::Refused {
             endpoint,
             text,
             code: Code::Unavailable | Code::FailedPrecondition,
@@ -201,9 +167,7 @@ impl Migration<'_> {
         }) = &error
             && !endpoint.starts_with("unix:")
         {
-            return CliError::Incomplete(format!(
-                "{endpoint} responded: {text}\nCheck that --endpoints names a voter of the etcd to copy, and that it has a quorum (`etcdctl endpoint health`)."
-            ));
+            return MigrateError::NotServing { endpoint: endpoint.clone(), text: text.clone() };
         }
         if !error.is_connect(ConnectError::is_transport) {
             return error;
@@ -211,16 +175,15 @@ impl Migration<'_> {
         if let Some(tls) = self.source.diagnose().await {
             return tls.into();
         }
-        let cause = if let CliError::Connect(ConnectError::Unreachable { endpoint, source, .. }) = &error {
+        let cause = if let MigrateError::Connect(ConnectError::Unreachable { endpoint, source, .. }) = &error
+        {
             format!("cannot connect to {endpoint}: {}", error_chain(source))
-        } else if let CliError::Connect(ConnectError::Refused { endpoint, text, .. }) = &error {
+        } else if let MigrateError::Connect(ConnectError::Refused { endpoint, text, .. }) = &error {
             format!("the connection to {endpoint} failed: {text}")
         } else {
             error_chain(&error)
         };
         let from = if self.managed.is_some() { "the cluster's first pod" } else { "this host" };
-        CliError::Incomplete(format!(
-            "{cause}\nCheck that {from} can reach --endpoints, with https:// and --cacert if etcd has TLS, and that members with peer TLS get --tls-dir. It is safe to run the command again."
-        ))
+        MigrateError::Unreachable { cause, from }
     }
 }

@@ -14,8 +14,7 @@ use super::download::Download;
 use super::findings::{Findings, named, quoted};
 use super::holders::Held;
 use super::store::{NO_BOUND, PAGE_KEYS, REQUESTS_AT_ONCE, Store, key_after};
-use crate::error::CliError;
-use crate::output::note;
+use crate::error::MigrateError;
 
 /// How many elections the command sits through before it gives up on etcd's leases.
 const MAX_ELECTIONS: usize = 5;
@@ -32,7 +31,7 @@ pub(super) struct AuthState {
 }
 
 /// etcd 3.4 has no request for this, so it is read from a snapshot, which is stored in `dir` meanwhile.
-pub(super) async fn auth_state(etcd: &Store, dir: &Path) -> Result<AuthState, CliError> {
+pub(super) async fn auth_state(etcd: &Store, dir: &Path) -> Result<AuthState, MigrateError> {
     if let Some(status) = etcd.auth_status().await? {
         return Ok(AuthState { revision: status.auth_revision, is_enabled: status.enabled });
     }
@@ -44,7 +43,7 @@ pub(super) async fn auth_state(etcd: &Store, dir: &Path) -> Result<AuthState, Cl
     let read = tokio::task::spawn_blocking(move || {
         Verified::open_checked(&path, None, u64::MAX).map(|file| file.found)
     });
-    let found = read.await.map_err(|error| CliError::Runtime(error.into()))??;
+    let found = read.await.map_err(|error| MigrateError::Runtime(error.into()))??;
     Ok(AuthState { revision: found.auth_revision, is_enabled: found.has_users })
 }
 
@@ -59,11 +58,11 @@ pub(super) fn auth(now: AuthState, record: &Record, findings: &mut Findings) {
 }
 
 /// Reads all leases. If etcd elects a leader meanwhile, they are read again.
-pub(super) async fn observe(etcd: &Store) -> Result<Observed, CliError> {
+pub(super) async fn observe(etcd: &Store) -> Result<Observed, MigrateError> {
     for _ in 0..MAX_ELECTIONS {
         let term = etcd.header().await?.raft_term;
         let from_millis = now_millis();
-        let lifetime = async |id| Ok::<_, CliError>(etcd.lifetime(id).await?.map(|lease| (id, lease)));
+        let lifetime = async |id| Ok::<_, MigrateError>(etcd.lifetime(id).await?.map(|lease| (id, lease)));
         let read = stream::iter(etcd.leases().await?).map(lifetime).buffer_unordered(REQUESTS_AT_ONCE);
         let leases = read.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
         let until_millis = now_millis() + 1;
@@ -83,7 +82,8 @@ pub(super) async fn leases(
     baseline: &mut Leases,
     awaited: &Held,
     findings: &mut Findings,
-) -> Result<Observed, CliError> {
+    note: fn(&str),
+) -> Result<Observed, MigrateError> {
     let (mut elections, mut deadline) = (0, None);
     while elections < MAX_ELECTIONS {
         let now = observe(etcd).await?;
@@ -116,7 +116,7 @@ pub(super) async fn leases(
     Err(unstable())
 }
 
-async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, CliError> {
+async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, MigrateError> {
     let keys = etcd.attached_keys(id).await?;
     let holding = if keys.is_empty() { String::new() } else { format!(", and holds {}", named(&keys)) };
     let id = lease_hex(id);
@@ -129,8 +129,8 @@ async fn describe(etcd: &Store, id: i64, change: LeaseChange) -> Result<String, 
     })
 }
 
-fn unstable() -> CliError {
-    CliError::Incomplete("etcd keeps electing leaders, so its leases cannot be checked: run the command again once it is stable".to_owned())
+fn unstable() -> MigrateError {
+    MigrateError::Unstable
 }
 
 fn now_millis() -> i64 {
@@ -141,7 +141,7 @@ fn now_millis() -> i64 {
 ///
 /// An expiry is no problem, because the lease ends in the new cluster too. With kept revisions it is one: both would use one
 /// revision for different events.
-pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings) -> Result<(), CliError> {
+pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings) -> Result<(), MigrateError> {
     let current = etcd.header().await?.revision;
     let keeps_revisions = record.first_revision == record.revision;
     let settled = record.settled_revision();
@@ -191,7 +191,7 @@ pub(super) async fn keys(etcd: &Store, record: &Record, findings: &mut Findings)
 }
 
 /// Names the newer keys that still exist. With `min_mod_revision`, etcd would load all its values at once.
-async fn written_since(etcd: &Store, revision: i64, findings: &mut Findings) -> Result<(), CliError> {
+async fn written_since(etcd: &Store, revision: i64, findings: &mut Findings) -> Result<(), MigrateError> {
     let mut next = Some(NO_BOUND);
     while let Some(key) = next.filter(|_| !findings.is_full()) {
         let request =

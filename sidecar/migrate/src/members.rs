@@ -7,15 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
-use outrigger_connect::ConnectError;
+use outrigger_connect::{ConnectError, Endpoints};
 use outrigger_proto::etcdserverpb as pb;
 use tonic::Code;
 
 use super::RETRY_PAUSE;
 use super::findings::Findings;
 use super::store::Store;
-use crate::connect::Endpoints;
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 /// A frozen member must not lengthen the clients' pause by more.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +45,8 @@ pub(super) async fn check(
     etcd: &Store,
     depth: Depth,
     needs_majority: bool,
-) -> Result<(), CliError> {
+    note: fn(&str),
+) -> Result<(), MigrateError> {
     let mut findings = Findings::default();
     let voters = Vec::from_iter(etcd.members().await?.into_iter().filter(|member| !member.is_learner));
     if voters.len() < 2 {
@@ -92,6 +92,7 @@ pub(super) async fn check(
         }
     }
     findings.conclude(
+        note,
         "etcd's members have different data",
         "Find out which data is right, and remove the other members from etcd (`etcdctl member remove ID`). Then run the command again.",
     )
@@ -102,7 +103,7 @@ async fn connect_to_majority(
     given: &Endpoints,
     cluster_id: u64,
     voters: &[pb::Member],
-) -> Result<BTreeMap<u64, Store>, CliError> {
+) -> Result<BTreeMap<u64, Store>, MigrateError> {
     let mut missing = Vec::new();
     for _ in 0..ATTEMPTS {
         let reached = connect(given, cluster_id, voters).await;
@@ -119,10 +120,7 @@ async fn connect_to_majority(
     }
     let missing =
         Vec::from_iter(missing.iter().map(|(name, urls)| format!("{name:?} at {urls:?}"))).join(", ");
-    Err(CliError::Incomplete(format!(
-        "no majority of etcd's members can be compared, so the one that is read may have other data. These cannot be reached: {missing}\n\
-         Add their addresses to --endpoints, or pass --allow-unreachable to trust that one member."
-    )))
+    Err(MigrateError::NoMajority(missing))
 }
 
 /// A connection to each member that serves: at `--endpoints`, or else at the URLs that it advertises.
@@ -144,7 +142,7 @@ async fn connect(given: &Endpoints, cluster_id: u64, voters: &[pb::Member]) -> B
 }
 
 /// Clients may be writing. So `etcd` is read before and after the members, and each of them must lie in between.
-async fn read(etcd: &Store, members: &[&Store], depth: Depth) -> Result<Vec<State>, CliError> {
+async fn read(etcd: &Store, members: &[&Store], depth: Depth) -> Result<Vec<State>, MigrateError> {
     let before = state_of(etcd).await?;
     let mut states = try_join_all(members.iter().map(|member| state_of(member))).await?;
     let after = state_of(etcd).await?;
@@ -169,7 +167,7 @@ async fn read(etcd: &Store, members: &[&Store], depth: Depth) -> Result<Vec<Stat
     Ok(states)
 }
 
-async fn state_of(member: &Store) -> Result<State, CliError> {
+async fn state_of(member: &Store) -> Result<State, MigrateError> {
     Ok(State {
         revision: member.header().await?.revision,
         hash: None,
@@ -184,10 +182,10 @@ struct Hash {
     conditions: String,
 }
 
-async fn hash_of(member: &Store, revision: i64) -> Result<Option<Hash>, CliError> {
+async fn hash_of(member: &Store, revision: i64) -> Result<Option<Hash>, MigrateError> {
     let response = match member.hash(revision).await {
         // Before 3.6, etcd refuses to hash its compacted revision by number, even if that is the current one.
-        Err(CliError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. })) => {
+        Err(MigrateError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. })) => {
             Some(member.hash(0).await?)
                 .filter(|now| now.header.is_some_and(|header| header.revision == revision))
         }

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::error::CliError;
-use crate::output::note;
+use crate::error::MigrateError;
 
 /// How many problems, and how many warnings, are printed.
 const MAX_LISTED: usize = 20;
@@ -43,12 +42,21 @@ impl Findings {
     }
 
     /// Prints the warnings, and fails if there is a problem.
-    pub(super) fn conclude(self, headline: &str, remedy: &str) -> Result<(), CliError> {
+    pub(super) fn conclude(self, note: fn(&str), headline: &str, remedy: &str) -> Result<(), MigrateError> {
         self.warnings.iter().for_each(|text| note(&format!("warning: {text}")));
+        self.into_result(headline, remedy)
+    }
+
+    /// Fails if there is a problem.
+    pub(super) fn into_result(self, headline: &str, remedy: &str) -> Result<(), MigrateError> {
         if self.problems.is_empty() {
             return Ok(());
         }
-        Err(CliError::Incomplete(format!("{headline}:\n  {}\n{remedy}", self.problems.join("\n  "))))
+        Err(MigrateError::Problems {
+            headline: headline.to_owned(),
+            problems: self.problems,
+            remedy: remedy.to_owned(),
+        })
     }
 }
 

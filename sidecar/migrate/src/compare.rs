@@ -14,7 +14,7 @@ use tonic::Streaming;
 use super::classify::{Lifetime, Observed};
 use super::findings::{Findings, quoted};
 use super::store::{NO_BOUND, REQUESTS_AT_ONCE, Store, key_after};
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 /// Each is held twice, within the sidecar's memory limit.
 const PAGES_AT_ONCE: usize = 3;
@@ -29,7 +29,7 @@ pub(super) struct Comparison<'a> {
 
 impl Comparison<'_> {
     /// Returns the number of keys. The copy decides the pages, because etcd walks a whole range even if the request has a limit.
-    pub(super) async fn keys(&mut self, record: &Record) -> Result<usize, CliError> {
+    pub(super) async fn keys(&mut self, record: &Record) -> Result<usize, MigrateError> {
         let progress = Progress::always("Comparing");
         let (etcd, copy) = (self.etcd, self.copy);
         let (leases, mut pages) = (etcd.leases().await?, copy.all_keys(record.first_revision).await?);
@@ -59,10 +59,10 @@ impl Comparison<'_> {
     }
 
     /// Returns the number of leases. A later check finds those that etcd has granted or ended since `expected` was read.
-    pub(super) async fn leases(&mut self, expected: &Observed) -> Result<usize, CliError> {
+    pub(super) async fn leases(&mut self, expected: &Observed) -> Result<usize, MigrateError> {
         let copy = self.copy;
         let both = async |(id, original): (&i64, &Lifetime)| {
-            Ok::<_, CliError>((*id, *original, copy.lifetime(*id).await?))
+            Ok::<_, MigrateError>((*id, *original, copy.lifetime(*id).await?))
         };
         let mut pairs = stream::iter(&expected.leases).map(both).buffered(REQUESTS_AT_ONCE);
         let mut count = 0;
@@ -83,7 +83,7 @@ impl Comparison<'_> {
     }
 
     /// Returns the number of users. The operator may have added others by now.
-    pub(super) async fn users(&mut self, managed: &Managed, is_enabled: bool) -> Result<usize, CliError> {
+    pub(super) async fn users(&mut self, managed: &Managed, is_enabled: bool) -> Result<usize, MigrateError> {
         let (users, roles) =
             (self.etcd.users(|name| !managed.users.contains(name)).await?, self.etcd.roles(|_| true).await?);
         let copied_users = self.copy.users(|name| users.contains_key(name)).await?;
@@ -105,7 +105,7 @@ impl Comparison<'_> {
 async fn next_page(
     copy: &Store,
     parts: &mut Streaming<pb::RangeStreamResponse>,
-) -> Result<Vec<KeyValue>, CliError> {
+) -> Result<Vec<KeyValue>, MigrateError> {
     while let Some(part) = copy.next(parts).await? {
         if let Some(page) = part.range_response.filter(|page| !page.kvs.is_empty()) {
             return Ok(page.kvs);
@@ -162,7 +162,7 @@ mod tests {
             let originals = pb::RangeResponse { kvs: copies.clone(), ..<_>::default() };
             change(&mut copies);
             differences(&originals, &copies, &[lease].into(), &mut findings);
-            findings.conclude("", "").map_err(|error| error.to_string())
+            findings.into_result("", "").map_err(|error| error.to_string())
         };
         let changes: [fn(&mut Vec<KeyValue>); 7] = [
             Vec::clear,

@@ -10,7 +10,7 @@ use outrigger_text::lease_hex;
 use super::classify::{MAX_AWAITED_SECONDS, Observed, may_be_held};
 use super::findings::{Findings, named};
 use super::store::{REQUESTS_AT_ONCE, Store};
-use crate::error::CliError;
+use crate::error::MigrateError;
 
 const HELD: &str = "a client may still hold a lease in etcd, and another one could then get the same lock in the new cluster";
 const REMEDY: &str = "Stop their holders. Then let these leases expire or revoke them (`etcdctl lease revoke ID`), which deletes their keys, \
@@ -22,14 +22,18 @@ pub(super) struct Held(BTreeMap<i64, String>);
 
 impl Held {
     /// `unheld` are the values of `--unheld-prefix`.
-    pub(super) async fn among(etcd: &Store, leases: &Observed, unheld: &[String]) -> Result<Self, CliError> {
+    pub(super) async fn among(
+        etcd: &Store,
+        leases: &Observed,
+        unheld: &[String],
+    ) -> Result<Self, MigrateError> {
         if unheld.iter().any(String::is_empty) {
             return Ok(Self::default());
         }
         let keys_of = async |id: &i64| {
             let mut keys = etcd.attached_keys(*id).await?;
             keys.retain(|key| may_be_held(key, unheld));
-            Ok::<_, CliError>((!keys.is_empty()).then(|| (*id, named(&keys))))
+            Ok::<_, MigrateError>((!keys.is_empty()).then(|| (*id, named(&keys))))
         };
         let found = stream::iter(leases.leases.keys()).map(keys_of).buffer_unordered(REQUESTS_AT_ONCE);
         Ok(Self(found.try_collect::<Vec<_>>().await?.into_iter().flatten().collect()))
@@ -41,7 +45,7 @@ impl Held {
     }
 
     /// Fails unless all have ended.
-    pub(super) fn refuse(&self, now: &Observed) -> Result<(), CliError> {
+    pub(super) fn refuse(&self, now: &Observed) -> Result<(), MigrateError> {
         let mut alive = Vec::from_iter(
             self.0.iter().filter_map(|(id, keys)| Some((now.leases.get(id)?.seconds_to_end(), *id, keys))),
         );
@@ -50,7 +54,7 @@ impl Held {
         for (seconds, id, keys) in alive {
             findings.problem(format!("the lease {} has {seconds} s left, and holds {keys}", lease_hex(id)));
         }
-        findings.conclude(HELD, REMEDY)
+        findings.into_result(HELD, REMEDY)
     }
 
     /// Names the leases that the last run would not wait for, while there is time to decide about them.
