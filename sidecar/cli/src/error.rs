@@ -13,6 +13,7 @@ use outrigger_restore::RestoreError;
 use outrigger_server::config::ConfigErrors;
 use outrigger_shell::recovery::RecoveryError;
 use outrigger_storage::identity::IdentityError;
+use outrigger_transfer::TransferError;
 use outrigger_wrapper::WrapperError;
 
 use crate::telemetry::TelemetryError;
@@ -118,6 +119,9 @@ pub(super) enum CliError {
     /// A singleton's files cannot be stored or read.
     #[error(transparent)]
     Files(FilesError),
+    /// They cannot be imported or exported.
+    #[error(transparent)]
+    Transfer(TransferError),
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
@@ -165,15 +169,28 @@ pub(super) enum CliError {
     Disk(#[source] outrigger_storage::fs::IoFailure),
 }
 
+/// A broken connection is diagnosed, and a closed pipe is no failure, as for every other command.
+impl From<TransferError> for CliError {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
+    fn from(error: TransferError) -> Self {
+        match error {
+            TransferError::Connect(error) => Self::Connect(error),
+            TransferError::Output(error) => Self::Output(error),
+            other => Self::Transfer(other),
+        }
+    }
+}
+
 impl CliError {
     /// 2 if the caller must change the arguments or settings, 1 for everything else.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Files(FilesError::HasFiles { .. }) => 2,
+            Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
             Self::Connect(error) if error.is_usage() => 2,
             Self::Elect(error) if error.is_usage() => 2,
             Self::Migrate(error) if error.is_usage() => 2,
+            Self::Transfer(error) if error.is_usage() => 2,
             Self::Restore(error) if error.is_usage() => 2,
             _ => 1,
         }

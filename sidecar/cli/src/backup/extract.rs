@@ -8,13 +8,14 @@ use outrigger_core::mvcc::{KeyRange, KeyValue};
 use outrigger_files::Keys;
 use outrigger_restore::{Extracted, Summary};
 use outrigger_text::lease_hex;
+use outrigger_transfer::Export;
 use serde_json::{Map, json};
 
 use super::store;
 use crate::args::archive::ExtractArgs;
 use crate::args::files::ExtractFilesArgs;
 use crate::error::CliError;
-use crate::files::Export;
+use crate::files::note_export;
 use crate::output::{Output, insert_bytes, note};
 
 pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(), CliError> {
@@ -30,7 +31,7 @@ pub(super) async fn extract(args: &ExtractArgs, output: &mut Output) -> Result<(
 }
 
 pub(super) async fn extract_files(args: &ExtractFilesArgs) -> Result<(), CliError> {
-    let export = Export::new(&args.to)?;
+    let export = Export::new(&args.to.of.election, &args.to.destination)?;
     let mut download = export.download()?;
     let (files, folder) = store::source(&args.source)?;
     let prefix = Keys::of(&args.to.of.election).prefix().to_owned();
@@ -45,7 +46,8 @@ pub(super) async fn extract_files(args: &ExtractFilesArgs) -> Result<(), CliErro
         outrigger_restore::extract(&files, &folder, args.point.restore_point(), range, &mut take).await;
     failure.map_or(Ok(()), Err)?;
     note(&format!("the backup was read as of {}", extracted?.point));
-    export.finish(download.finish().map_err(CliError::Files)?)
+    note_export(&export.finish(download.finish().map_err(CliError::Files)?)?);
+    Ok(())
 }
 
 fn print(item: Extracted, output: &mut Output) -> io::Result<()> {

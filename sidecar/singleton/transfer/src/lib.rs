@@ -1,5 +1,19 @@
 //! Carries a singleton's files to and from the cluster's members.
+//!
+//! [`Members`] sends the replicator's requests. [`import()`] and [`export()`] convert between the stored files and a directory or a tar archive.
 
+mod archive;
+mod error;
+mod export;
+mod import;
 mod members;
+mod options;
+mod pax;
+mod source;
+mod unpack;
 
+pub use error::TransferError;
+pub use export::{Export, export, status};
+pub use import::{Imported, accept, import};
 pub use members::Members;
+pub use options::ImportOptions;

@@ -35,7 +35,7 @@ impl Members {
     }
 
     /// One attempt. After a failure, the next one goes to another member.
-    pub async fn call<T>(
+    pub(super) async fn call<T>(
         &mut self,
         request: impl AsyncFnOnce(ClientChannel) -> Result<T, Status>,
     ) -> Result<T, Failure> {

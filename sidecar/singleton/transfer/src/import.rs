@@ -3,39 +3,50 @@
 //! It holds a leased key meanwhile. Every transaction of the leader requires that key to be absent, so the leader's program is stopped
 //! and acknowledges nothing more, and no run starts before the import has ended.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use outrigger_capture::Capture;
-use outrigger_connect::first_answer;
+use outrigger_connect::{Endpoints, first_answer};
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
-use outrigger_transfer::Members;
 use pb::lease_client::LeaseClient;
 
-use super::{archive, failed, ignore, source};
-use crate::args::files::ImportArgs;
-use crate::connect::Endpoints;
-use crate::error::CliError;
-use crate::output::{Output, note};
+use super::members::Members;
+use super::{archive, source};
+use crate::error::{TransferError, failed};
+use crate::options::ImportOptions;
 
 /// If the import is killed, the program stays down for this long.
 const TTL: Duration = Duration::from_secs(15);
 /// With the pauses between them, these attempts outlast an election.
 const ATTEMPTS: u32 = 100;
 
-pub(super) async fn import(
-    endpoints: &Endpoints,
-    args: &ImportArgs,
-    output: &mut Output,
-) -> Result<(), CliError> {
-    let ignore = ignore(&args.ignore)?;
-    let mut store = Store::new(Members::new(endpoints), &args.of.election);
-    store.owner.clone_from(&args.of.files_owner);
+/// What an import has stored.
+#[derive(Debug)]
+pub struct Imported {
+    /// The number of entries.
+    pub count: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The first few names in the top directory.
+    pub top: Vec<PathBuf>,
+    /// The revision that has the files that were replaced, if there were any.
+    pub replaced_revision: Option<i64>,
+}
+
+/// Stores the source as the election's files.
+///
+/// # Errors
+/// If the source is refused, or cannot be stored.
+pub async fn import(endpoints: &Endpoints, args: &ImportOptions) -> Result<Imported, TransferError> {
+    let mut store = Store::new(Members::new(endpoints), &args.election);
+    store.owner.clone_from(&args.owner);
     let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;
     // A mistake must not stop the running program, so the source is read first.
-    let mut capture = source::read(args, ignore, work.path())?;
+    let mut capture = source::read(args, work.path())?;
     capture.tree.supersede(head);
     let (needed, quota) = (capture.tree.needed_bytes(), store.keyspace.quota().await.unwrap_or(u64::MAX));
     if needed > quota - quota / 10 {
@@ -53,18 +64,27 @@ pub(super) async fn import(
         async |channel| LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
     // If this fails, the lease expires.
     drop(store.keyspace.call(revoke).await);
-    Ok(output.line(&stored?)?)
+    stored
 }
 
-/// Returns what to tell the user.
+/// Makes the stored files those of the RaftCluster with the mark `owner`.
+///
+/// # Errors
+/// If none are stored, or a request fails.
+pub async fn accept(endpoints: &Endpoints, election: &str, owner: String) -> Result<Head, TransferError> {
+    let mut store = Store::new(Members::new(endpoints), election);
+    store.owner = Some(owner);
+    store.accept().await.map_err(failed)
+}
+
 async fn store_source(
     store: &mut Store<Members>,
-    args: &ImportArgs,
+    args: &ImportOptions,
     capture: &mut Capture,
     lease: i64,
-) -> Result<String, CliError> {
+) -> Result<Imported, TransferError> {
     let fence = acquire(store, lease).await?;
-    let replaced = format!("; revision {} has the files that were replaced", fence.token);
+    let revision = fence.token;
     let has_replaced =
         outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
     let Head { count, bytes, .. } = *capture.tree.head();
@@ -72,22 +92,10 @@ async fn store_source(
     top.retain(|path| path.components().count() == 1);
     top.sort();
     top.truncate(8);
-    if let [only] = top.as_slice()
-        && count > 1
-        && args.root.is_none()
-    {
-        note(&format!(
-            "all files are in the subdirectory {only:?}, as in the source; to store its contents instead, pass --root {only:?} --replace"
-        ));
-    }
-    let election = &args.of.election;
-    Ok(format!(
-        "imported {count} entries, {bytes} bytes, for the election {election:?}, beginning with {top:?}{}",
-        if has_replaced { &replaced } else { "" }
-    ))
+    Ok(Imported { count, bytes, top, replaced_revision: has_replaced.then_some(revision) })
 }
 
-async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, CliError> {
+async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, TransferError> {
     let key = store.keys.import();
     let request = pb::TxnRequest {
         compare: vec![compare(Condition::Created(key.clone(), 0))],
@@ -97,18 +105,14 @@ async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, CliErr
     let on_failure = &mut give_up_after(ATTEMPTS);
     store.retry(async |members| members.txn(request.clone()).await, on_failure).await.map_err(failed)?;
     let own = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == lease);
-    let busy = || {
-        CliError::Incomplete(format!(
-            "another import is running, or was killed less than {TTL:?} ago: try again"
-        ))
-    };
-    Ok(Fence { key, token: own.ok_or_else(busy)?.create_revision })
+
+    Ok(Fence { key, token: own.ok_or(TransferError::Busy(TTL))?.create_revision })
 }
 
 /// Compressing the source blocks the main thread. This one ends with the process.
-fn keep_alive(mut members: Members, lease: i64) -> Result<(), CliError> {
+fn keep_alive(mut members: Members, lease: i64) -> Result<(), TransferError> {
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CliError::Runtime)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(TransferError::Runtime)?;
     let renew = move || {
         runtime.block_on(async {
             loop {
@@ -122,5 +126,5 @@ fn keep_alive(mut members: Members, lease: i64) -> Result<(), CliError> {
             }
         })
     };
-    std::thread::Builder::new().spawn::<_, ()>(renew).map(drop).map_err(CliError::Runtime)
+    std::thread::Builder::new().spawn::<_, ()>(renew).map(drop).map_err(TransferError::Runtime)
 }

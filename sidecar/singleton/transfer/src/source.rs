@@ -7,16 +7,16 @@ use outrigger_capture::{Capture, CaptureError, sqlite};
 use outrigger_files::Entry;
 use outrigger_settings::files::Ignore;
 
+use super::archive;
 use super::unpack::{self, Access, Listing};
-use super::{archive, failed};
-use crate::args::files::ImportArgs;
-use crate::error::CliError;
+use crate::error::{TransferError, failed};
+use crate::options::ImportOptions;
 
 /// What macOS leaves beside a folder.
 const FINDER_NAMES: [&str; 2] = [".DS_Store", "__MACOSX"];
 
 /// `scratch` is a directory for temporary files, which must outlive the capture.
-pub(super) fn read(args: &ImportArgs, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
+pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, TransferError> {
     let (top, listing) = if args.source.is_dir() {
         (args.source.clone(), Listing::new())
     } else {
@@ -28,19 +28,12 @@ pub(super) fn read(args: &ImportArgs, ignore: Ignore, scratch: &Path) -> Result<
         (Some(root), _) => subdirectory(&top, root)?,
         (None, None) => PathBuf::new(),
         (None, Some(folder)) => {
-            return Err(CliError::Usage(format!(
-                "all of the archive is in the folder {folder:?}: pass --root {folder:?} if that is the program's directory, or --root . if \
-                 the program expects that folder within its directory"
-            )));
+            return Err(TransferError::LeadingFolder(folder));
         }
     };
-    let mut capture = capture(&top.join(&root), ignore, scratch)?;
+    let mut capture = capture(&top.join(&root), args.ignore.clone(), scratch)?;
     if !args.allow_damaged {
-        sqlite::check_all(&top.join(&root), &capture.paths()).map_err(|damage| {
-            CliError::Incomplete(format!(
-                "{damage}: stop the program, and copy its directory again. To import the files as they are, pass --allow-damaged"
-            ))
-        })?;
+        sqlite::check_all(&top.join(&root), &capture.paths()).map_err(TransferError::Damaged)?;
     }
     for (path, file) in capture.files() {
         if let Some(&Access { user, group, mode, has_entry: _ }) = listing.get(&root.join(path))
@@ -75,23 +68,18 @@ fn leading_folder(top: &Path, listing: &Listing) -> Option<PathBuf> {
 }
 
 /// Checks `--root`. A link in an archive could lead anywhere.
-fn subdirectory(top: &Path, root: &Path) -> Result<PathBuf, CliError> {
+fn subdirectory(top: &Path, root: &Path) -> Result<PathBuf, TransferError> {
     let is_directory = |path: &Path| {
         path.as_os_str().is_empty() || top.join(path).symlink_metadata().is_ok_and(|found| found.is_dir())
     };
-    unpack::relative(root).ok().filter(|root| root.ancestors().all(is_directory)).ok_or_else(|| {
-        CliError::Usage(format!(
-            "--root {root:?} is no directory in the source: `tar t` lists those of an archive"
-        ))
-    })
+    unpack::relative(root)
+        .ok()
+        .filter(|root| root.ancestors().all(is_directory))
+        .ok_or_else(|| TransferError::NoRoot(root.to_owned()))
 }
 
-fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, CliError> {
-    let in_use = |path: &Path| {
-        CliError::Incomplete(format!(
-            "{path:?} is in use, so later changes would be lost: stop its program first"
-        ))
-    };
+fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, TransferError> {
+    let in_use = |path: &Path| TransferError::InUse(path.to_owned());
     let capture = match Capture::of_source(directory, ignore, scratch) {
         Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
         read => read.map_err(failed)?,
@@ -99,7 +87,7 @@ fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, 
     let mut paths = capture.paths();
     paths.sort();
     if paths.is_empty() {
-        return Err(CliError::Usage("the source has no files: check its path".to_owned()));
+        return Err(TransferError::EmptySource);
     }
     paths
         .iter()
@@ -107,7 +95,7 @@ fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, 
         .map_or(Ok(capture), |path| Err(in_use(path)))
 }
 
-fn unpack(source: &Path, to: &Path) -> Result<Listing, CliError> {
+fn unpack(source: &Path, to: &Path) -> Result<Listing, TransferError> {
     let unpacked = if source.as_os_str() == "-" {
         archive::refuse_terminal(
             &std::io::stdin(),
@@ -117,7 +105,7 @@ fn unpack(source: &Path, to: &Path) -> Result<Listing, CliError> {
     } else {
         fs::create_dir(to).and_then(|()| unpack::unpack(File::open(source)?, to))
     };
-    unpacked.map_err(|error| CliError::File {
+    unpacked.map_err(|error| TransferError::File {
         path: source.to_owned(),
         done: "read as a directory or a tar archive",
         source: error,

@@ -10,19 +10,19 @@ use outrigger_files::{Entry, Loaded, ROOT};
 use tempfile::TempDir;
 
 use super::pax;
-use crate::error::CliError;
+use crate::error::TransferError;
 
 const SCRATCH_PREFIX: &str = ".outrigger-files-";
 /// BusyBox cannot unpack a sparse file, so smaller holes are written as zeros.
 const MIN_HOLE_BYTES: u64 = 16 << 20;
 
 /// In the container of a sidecar or an archiver, only the volume is writable.
-pub(super) fn work_directory() -> Result<Scratch, CliError> {
+pub(super) fn work_directory() -> Result<Scratch, TransferError> {
     let beside_data = std::env::var_os("OUTRIGGER_DATA_DIR")
         .and_then(|data| Some(PathBuf::from(data).parent()?.to_owned()));
     let volume = std::env::var_os("OUTRIGGER_WORK_DIR").map(PathBuf::from).or(beside_data);
     let parent = volume.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
-    let failed = |source| CliError::File {
+    let failed = |source| TransferError::File {
         path: parent.clone(),
         done: "used for temporary files; set TMPDIR",
         source,
@@ -31,6 +31,7 @@ pub(super) fn work_directory() -> Result<Scratch, CliError> {
 }
 
 /// A temporary directory. A command that is killed leaves it behind, so the next one removes those that nobody has locked.
+#[derive(Debug)]
 pub(super) struct Scratch {
     pub(super) directory: TempDir,
     _lock: File,
@@ -60,12 +61,8 @@ impl Scratch {
     }
 }
 
-pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &str) -> Result<(), CliError> {
-    if stream.is_terminal() {
-        Err(CliError::Usage(format!("- stands for a tar archive, but this is a terminal: {remedy}")))
-    } else {
-        Ok(())
-    }
+pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &'static str) -> Result<(), TransferError> {
+    if stream.is_terminal() { Err(TransferError::Terminal(remedy)) } else { Ok(()) }
 }
 
 /// Writes the directory of an export to standard output. The owners are the stored ones, which only root could have given the files.
