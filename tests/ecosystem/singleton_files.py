@@ -173,9 +173,9 @@ class Hosts:
         """The host that serves, with a higher token than `after`."""
         return self.leadership(after)[1]
 
-    def outrigger(self, *words, code=0, **options):
+    def outrigger(self, *words, code=0, prefix=(), **options):
         endpoints = ",".join(f"{member.host}:2379" for member in self.members)
-        done = subprocess.run([OUTRIGGER, f"--endpoints={endpoints}", *words], capture_output=True, timeout=600, **options)
+        done = subprocess.run([*prefix, OUTRIGGER, f"--endpoints={endpoints}", *words], capture_output=True, timeout=600, **options)
         done.error = done.stderr.decode()
         assert code is None or done.returncode == code, done.error
         return done

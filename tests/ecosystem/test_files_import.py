@@ -143,12 +143,40 @@ def test_an_archive_that_cannot_be_read_exactly_is_refused_by_name(hosts):
         (good + archive({"c": b"c"}), "goes on after its end"),
         (good.replace(b"\n", b"\r\n"), "do not pass -t"),
         (archive({"a": b""}, type=b"M"), "type 'M'"),
+        (archive({".": None, "a": b"a"}, pax_headers={"GNU.dumpdir": "Na\0Nb\0\0"}), "incremental"),
         (archive({"long" * 30 + "\n": b""}), "newline"),
         (gzip.compress(good)[:-4], "cut off"),
         *((good[:length], "cut off") for length in (300, 512, 1000, 1536, 2048, 2560, 3072)),
     ]:
         assert problem in store(hosts, data, code=1).error
     assert contents(hosts.export()) == files
+
+
+def test_data_behind_a_link_is_not_left_out_silently(hosts, source):
+    (source / "sub").mkdir()
+    (source / "a").write_bytes(b"a")
+    (source / "sub/inside").symlink_to("../sub/../a")
+    hosts.files("import", source)
+    for target in "/mnt/uploads", "../../uploads", "../sub/../../old/a":
+        (source / "sub/link").symlink_to(target)
+        assert target in hosts.files("import", source, "--replace", code=1).error
+        hosts.files("import", source, "--replace", "--ignore=link")
+        hosts.files("import", source, "--replace", "--allow-outside-links")
+        assert os.readlink(hosts.export() / "sub/link") == target
+        (source / "sub/link").unlink()
+    assert "--allow-outside-links" in store(hosts, archive({"data": b""}, type=tarfile.SYMTYPE, linkname="/srv/data"), code=1).error
+    assert "--root" in store(hosts, archive({"data/a": b"a", "lost+found": None}), code=2).error
+
+
+@needs_root
+def test_a_volume_within_a_directory_is_not_left_out_silently(hosts, source):
+    (source / "a").write_bytes(b"a")
+    (source / "sub/uploads").mkdir(parents=True)
+    script = 'mount -t tmpfs none "$0/sub/uploads" && echo data >"$0/sub/uploads/b" && exec "$@"'
+    prefix = ["unshare", "--mount", "sh", "-c", script, source]
+    assert 'mounted at "sub/uploads"' in hosts.files("import", source, code=1, prefix=prefix).error
+    hosts.files("import", source, "--ignore=sub/", prefix=prefix)
+    assert contents(hosts.export()) == {"a": b"a"}
 
 
 @needs_root
@@ -211,6 +239,15 @@ def test_a_damaged_database_or_a_foreign_wal_is_refused(hosts, source):
         files = {name: data for name, data in {"a.db": database, "a.db-wal": journal}.items() if data is not None}
         error = store(hosts, archive(files), code=1).error
         assert problem in error and "--allow-damaged" in error
+    with contextlib.closing(connect(source / "a.db", in_wal, table, checkpoint, rows("t", 1))):
+        without_wal = {name: data for name, data in contents(source).items() if name != "a.db-wal"}
+    assert "a.db-wal" in store(hosts, archive(without_wal), code=1).error
+    with contextlib.closing(connect(source / "b.db")) as db:
+        db.create_collation("backwards", lambda one, other: (one < other) - (one > other))
+        db.executescript(f"CREATE TABLE t(v TEXT COLLATE backwards UNIQUE); INSERT INTO t VALUES ('a'), ('b'); {rows('t', 20)}")
+    collated = (source / "b.db").read_bytes()
+    store(hosts, archive({"b.db": collated}))
+    assert "is damaged" in store(hosts, archive({"b.db": collated[:8192].ljust(len(collated), b"\0")}), code=1).error
     store(hosts, archive({"a.db": plain[:-1]}), "--allow-damaged")
     assert contents(hosts.export()) == {"a.db": plain[:-1]}
 

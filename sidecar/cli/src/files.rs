@@ -58,6 +58,7 @@ async fn import(endpoints: &Endpoints, args: ImportArgs, output: &mut Output) ->
         ignore: ignore(&args.ignore)?,
         replace: args.replace,
         allow_damaged: args.allow_damaged,
+        allow_outside_links: args.allow_outside_links,
     };
     let Imported { count, bytes, top, replaced_revision } = transfer::import(endpoints, &args).await?;
     if let [only] = top.as_slice()

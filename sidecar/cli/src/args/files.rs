@@ -94,6 +94,9 @@ pub(crate) struct ImportArgs {
     /// Import SQLite databases even if they are cut off or damaged, or have the WAL of another one
     #[arg(long)]
     pub(crate) allow_damaged: bool,
+    /// Import symbolic links that are absolute or lead out of the directory. What they point to is not imported
+    #[arg(long)]
+    pub(crate) allow_outside_links: bool,
 }
 
 #[derive(Debug, Args)]

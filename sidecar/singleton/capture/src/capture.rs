@@ -115,6 +115,12 @@ impl Capture {
         capture.take(u64::MAX, false).map(|()| capture)
     }
 
+    /// Where another volume is mounted within the directory, unless a pattern ignores it. Its files are not captured.
+    #[must_use]
+    pub fn omitted_volume(&self) -> Option<&Path> {
+        self.monitor.scope.unignored_mount_point()
+    }
+
     /// The paths of the latest entries. A directory precedes what it contains.
     #[must_use]
     pub fn paths(&self) -> Vec<PathBuf> {

@@ -12,6 +12,8 @@ use crate::sqlite;
 
 /// The wrapper's subdirectory.
 pub(crate) const OWN: &str = ".outrigger";
+/// The subdirectories of the wrapper and of ext4.
+const ALWAYS_RESERVED: [&str; 2] = [OWN, "lost+found"];
 /// File systems that keep nothing when their node is lost. Any other one may.
 const TRANSIENT: [&str; 20] = [
     "autofs",
@@ -55,10 +57,8 @@ impl Scope {
         let mounts =
             table.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
         let nested = mounts.filter_map(|mount| Some(unescape(mount).strip_prefix(&root).ok()?.to_owned()));
-        let reserved = nested
-            .filter(|path| path.parent().is_some())
-            .chain([OWN, "lost+found"].map(PathBuf::from))
-            .collect();
+        let reserved =
+            nested.filter(|path| path.parent().is_some()).chain(ALWAYS_RESERVED.map(PathBuf::from)).collect();
         let has_other_volume = other_volumes(&table, &root).any(|mount_point| mount_point.is_dir());
         Ok(Self { root, ignore, reserved, has_other_volume })
     }
@@ -84,6 +84,14 @@ impl Scope {
             let mut paths = relative.ancestors().filter(|path| !path.as_os_str().is_empty());
             !paths.any(|path| self.excludes(path, is_directory || path != relative))
         })
+    }
+
+    pub(crate) fn unignored_mount_point(&self) -> Option<&Path> {
+        let is_left_out = |path: &Path| {
+            ALWAYS_RESERVED.iter().any(|name| path == *name)
+                || (path.parent().is_some() && self.ignores(path, self.root.join(path).is_dir()))
+        };
+        self.reserved.iter().map(PathBuf::as_path).find(|path| !path.ancestors().any(is_left_out))
     }
 
     pub(crate) fn has_reserved_below(&self, directory: &Path) -> bool {

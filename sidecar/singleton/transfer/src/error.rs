@@ -40,6 +40,22 @@ pub enum TransferError {
         "{0}: stop the program, and copy its directory again. To import the files as they are, pass --allow-damaged"
     )]
     Damaged(Damage),
+    /// What a link points to would not be imported.
+    #[error(
+        "{path:?} is a link to {target:?}, which would not be imported: archive the files that links point to, with `tar c -h -C DIR .`, \
+         or pass --allow-outside-links if the program's container has that path"
+    )]
+    OutsideLink {
+        /// The link.
+        path: PathBuf,
+        /// What it points to.
+        target: PathBuf,
+    },
+    /// A directory is read on one file system only.
+    #[error(
+        "another volume is mounted at {0:?}: import the output of `tar c -C DIR .` to include its files, or leave them out with --ignore"
+    )]
+    OtherVolume(PathBuf),
     /// Another import holds the key, whose lease has this TTL.
     #[error("another import is running, or was killed less than {0:?} ago: try again")]
     Busy(Duration),

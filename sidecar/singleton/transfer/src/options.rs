@@ -21,4 +21,6 @@ pub struct ImportOptions {
     pub replace: bool,
     /// SQLite databases are not checked.
     pub allow_damaged: bool,
+    /// Symbolic links may lead out of the program's directory.
+    pub allow_outside_links: bool,
 }

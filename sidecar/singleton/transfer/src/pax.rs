@@ -60,6 +60,11 @@ impl Records {
         )
     }
 
+    /// GNU tar marks the directories of an incremental archive, which lacks the files that have not changed.
+    pub(super) fn is_incremental(&self) -> bool {
+        self.get("GNU.dumpdir").is_some()
+    }
+
     pub(super) fn is_sparse(&self) -> bool {
         self.0.iter().any(|(key, _)| key.starts_with(SPARSE))
     }

@@ -1,7 +1,9 @@
 //! Reads what is to be imported, and refuses it if the program would not find its data there. Nothing is stored before that.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Component, Path, PathBuf};
 
 use outrigger_capture::{Capture, CaptureError, sqlite};
 use outrigger_files::Entry;
@@ -12,8 +14,8 @@ use super::unpack::{self, Access, Listing};
 use crate::error::{TransferError, failed};
 use crate::options::ImportOptions;
 
-/// What macOS leaves beside a folder.
-const FINDER_NAMES: [&str; 2] = [".DS_Store", "__MACOSX"];
+/// What macOS and ext4 leave beside a folder.
+const INCIDENTAL_NAMES: [&str; 3] = [".DS_Store", "__MACOSX", "lost+found"];
 
 /// `scratch` is a directory for temporary files, which must outlive the capture.
 pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, TransferError> {
@@ -36,13 +38,27 @@ pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, Tran
         sqlite::check_all(&top.join(&root), &capture.paths()).map_err(TransferError::Damaged)?;
     }
     for (path, file) in capture.files() {
-        if let Some(&Access { user, group, mode, has_entry: _ }) = listing.get(&root.join(path))
-            && let Some(entry) = capture.tree.entries().get(&file).cloned()
-        {
+        let Some(entry) = capture.tree.entries().get(&file).cloned() else { continue };
+        let target = Path::new(OsStr::from_bytes(&entry.target));
+        if !args.allow_outside_links && leads_out(&path, target) {
+            return Err(TransferError::OutsideLink { path, target: target.to_owned() });
+        }
+        if let Some(&Access { user, group, mode, has_entry: _ }) = listing.get(&root.join(path)) {
             capture.tree.set_entry(Entry { user, group, mode, ..entry });
         }
     }
     Ok(capture)
+}
+
+/// Whether a link at this path leaves the directory on the way to its target. Any other entry has an empty target.
+fn leads_out(path: &Path, target: &Path) -> bool {
+    let depth = target.components().try_fold(path.iter().skip(1).count(), |depth, part| match part {
+        Component::Normal(_) => Some(depth + 1),
+        Component::CurDir => Some(depth),
+        Component::ParentDir => depth.checked_sub(1),
+        Component::RootDir | Component::Prefix(_) => None,
+    });
+    depth.is_none()
 }
 
 /// The folder that has all the files. An archive with an entry `.` has none: it says itself which directory was archived.
@@ -50,12 +66,12 @@ fn leading_folder(top: &Path, listing: &Listing) -> Option<PathBuf> {
     if listing.contains_key(Path::new("")) {
         return None;
     }
-    let is_finders = |path: &Path| {
+    let is_incidental = |path: &Path| {
         path.iter().any(|name| {
-            FINDER_NAMES.iter().any(|known| name == *known) || name.as_encoded_bytes().starts_with(b"._")
+            INCIDENTAL_NAMES.iter().any(|known| name == *known) || name.as_encoded_bytes().starts_with(b"._")
         })
     };
-    let paths = Vec::from_iter(listing.iter().filter(|(path, _)| !is_finders(path)));
+    let paths = Vec::from_iter(listing.iter().filter(|(path, _)| !is_incidental(path)));
     // The paths are sorted, so a folder precedes its contents.
     let has_all = |folder: &Path| {
         top.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir())
@@ -84,6 +100,9 @@ fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, 
         Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
         read => read.map_err(failed)?,
     };
+    if let Some(mount_point) = capture.omitted_volume() {
+        return Err(TransferError::OtherVolume(mount_point.to_owned()));
+    }
     let mut paths = capture.paths();
     paths.sort();
     if paths.is_empty() {

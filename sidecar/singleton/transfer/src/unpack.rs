@@ -106,6 +106,11 @@ impl Unpacker<'_> {
             )));
         }
         let records = Records::of(entry)?;
+        if records.is_incremental() {
+            return Err(io::Error::other(
+                "it is incremental, so it may lack files: unpack all its levels, and archive the result with `tar c -C DIR .`",
+            ));
+        }
         let path = relative(&records.sparse_name().map_or_else(|| entry.path(), |name| Ok(name.into()))?)?;
         let access = access(entry.header())?;
         self.drop_apple_double(&path, entry.header())?;

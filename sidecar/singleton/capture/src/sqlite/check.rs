@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use super::{HEADER, JOURNAL, JOURNAL_MAGIC, WAL, database_of, first_bytes, is_database, open, sibling};
+use super::{
+    HEADER, INDEX, JOURNAL, JOURNAL_MAGIC, WAL, database_of, first_bytes, is_database, open, sibling,
+};
 
 const HEADER_BYTES: usize = 100;
 const CHANGE_COUNTER: usize = 24;
@@ -26,6 +28,9 @@ const LOCK_OFFSET: u64 = 1 << 30;
 const WAL_MAGIC: u32 = 0x377f_0683;
 const WAL_HEADER_BYTES: usize = 32;
 const FRAME_HEADER_BYTES: usize = 24;
+/// In a WAL's index: the number of committed frames, and of those that the database's file has.
+const COMMITTED_FRAMES: usize = 16;
+const COPIED_FRAMES: usize = 96;
 
 /// Why a program would not find all its data in a database.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +48,11 @@ pub enum Damage {
     /// SQLite would discard the WAL.
     #[error("{0:?} has transactions, but its database is missing or empty")]
     Orphan(PathBuf),
+    /// The index of the WAL has been copied without it.
+    #[error(
+        "{0:?} is missing or empty, but the -shm file shows that it had transactions which the database lacks"
+    )]
+    MissingWal(PathBuf),
     /// SQLite would mix the pages of the two.
     #[error("{0:?} is the WAL of another database, or was copied at another time than its database")]
     ForeignWal(PathBuf),
@@ -99,6 +109,12 @@ fn check(file: &Path, path: &Path) -> Result<(), Damage> {
     let wal = Wal::read(&sibling(file, WAL), &first_page);
     if wal.as_ref().is_some_and(|wal| !wal.continues(&first_page)) {
         return Err(Damage::ForeignWal(sibling(path, WAL)));
+    }
+    if wal.is_none()
+        && first_bytes::<100>(&sibling(file, INDEX))
+            .is_some_and(|index| word(&index, COMMITTED_FRAMES) != word(&index, COPIED_FRAMES))
+    {
+        return Err(Damage::MissingWal(sibling(path, WAL)));
     }
     // A checkpoint writes the first page before it extends the file.
     let checkpointed = wal.as_ref().filter(|wal| wal.has_same_first_page);
@@ -183,7 +199,7 @@ fn follows(next: &[u8], page: &[u8]) -> bool {
         && (may_move_pages || (has_same_schema && increase(PAGE_COUNT) >= 0))
 }
 
-/// What SQLite finds wrong with the pages. A database that it cannot check, as without the program's collations, passes.
+/// What SQLite finds wrong with the pages. A database that it cannot check, as without the program's functions, passes.
 fn malformation(file: &Path, has_wal: bool) -> Option<String> {
     let path = file.canonicalize().ok()?;
     let escaped =
@@ -193,6 +209,9 @@ fn malformation(file: &Path, has_wal: bool) -> Option<String> {
     let checked =
         Connection::open_with_flags(uri, OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI)
             .and_then(|connection| {
+                // Any order will do, because only findings about pages count.
+                connection
+                    .collation_needed(|connection, name| connection.create_collation(name, str::cmp))?;
                 connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
                 connection
                     .execute_batch("PRAGMA locking_mode=EXCLUSIVE; PRAGMA ignore_check_constraints=ON")?;
