@@ -30,14 +30,12 @@ pub const THIRD: Release = Release { commit: "c27cb4c8", features: Features::Lev
 pub const FOURTH: Release = Release { commit: "d33a03ca", features: Features::Level3 };
 /// Version 0.3.0, which adds singletons, arbiters, history records and archive format 2 without a new feature level.
 pub const FIFTH: Release = Release { commit: "a75ce7b6", features: Features::Level3 };
-/// Version 0.4.0, which closes feature level 4 and adds a singleton's files. Only its stored data is recorded.
+/// Version 0.4.0, which closes feature level 4 and adds a singleton's files.
 pub const SIXTH: Release = Release { commit: "7a70a7ce", features: Features::Level4 };
 /// The only release whose binaries are tested: it can be upgraded without a stop, and rolled back to.
 pub const PREVIOUS: Release = SIXTH;
 /// All releases, oldest first.
 pub const ALL: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
-/// The releases whose interfaces, examples and Kubernetes objects are recorded too.
-pub const WITH_INTERFACES: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
 /// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
 pub const SMALL_WAL_FLAGS: [&str; 3] =

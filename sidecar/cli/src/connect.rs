@@ -29,9 +29,5 @@ pub(super) async fn or_socket<T>(
         return Err(denied);
     }
     note("the client port denied this command: repeating it as administrator on the admin socket");
-    match command().await {
-        // An older member has no etcd API on its socket.
-        Err(CliError::Connect(ConnectError::Refused { code: tonic::Code::Unimplemented, .. })) => Err(denied),
-        done => done,
-    }
+    command().await
 }

@@ -69,7 +69,7 @@ pub enum MigrateError {
         size: u32,
     },
     /// A member does not report its limits.
-    #[error("{name} runs {version}: update it to 0.3.0 or later")]
+    #[error("{name} runs {version}: update it to the version of this command")]
     OldMember {
         /// The member.
         name: String,

@@ -180,7 +180,7 @@ impl Target {
         self.set(METADATA_KEY, Some(serde_json::json!(record).to_string().into())).await
     }
 
-    /// Whether the cluster still waits for the end of its migration. One that release 0.3.0 has bootstrapped never does.
+    /// Whether the cluster still waits for the end of its migration.
     pub(super) async fn is_migrating(&self) -> Result<bool, MigrateError> {
         Ok(self.get(MIGRATING_KEY).await?.is_some())
     }

@@ -80,7 +80,7 @@ type ProposeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 byte to --max-request-bytes, at most 1 MiB.
 	Command []byte `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	// The command shrinks the state, so it may use the reserve when retained commands have reached their limit. Needs feature level 2.
+	// The command shrinks the state, so it may use the reserve when retained commands have reached their limit.
 	Shrinks bool `protobuf:"varint,2,opt,name=shrinks,proto3" json:"shrinks,omitempty"`
 	// The time in which the replica must have applied the command. If its backlog does not allow that, the call fails with DEADLINE_EXCEEDED and
 	// `not-proposed`. Keep it below the caller's own timeout. With 0, the member derives it from the gRPC deadline.
@@ -928,9 +928,9 @@ type Command struct {
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Term   uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Data   []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	// Milliseconds since the Unix epoch. It is the same on every member and never decreases. 0 for commands from before feature level 2.
+	// Milliseconds since the Unix epoch. It is the same on every member and never decreases. 0 for commands that were stored without it.
 	TimeMillis uint64 `protobuf:"varint,4,opt,name=time_millis,json=timeMillis,proto3" json:"time_millis,omitempty"`
-	// A random number that is the same on every member. 0 for commands from before feature level 2.
+	// A random number that is the same on every member. 0 for commands that were stored without it.
 	Seed uint64 `protobuf:"fixed64,5,opt,name=seed,proto3" json:"seed,omitempty"`
 	// An administrator skipped the command: `data` is empty, and the result is ignored. Its Propose fails with INVALID_ARGUMENT and `not-proposed`.
 	Skipped bool `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
