@@ -71,6 +71,13 @@ pub enum Refusal {
     Membership(#[from] MembershipRefusal),
 }
 
+impl Refusal {
+    /// Refuses every client while the cluster's level is one at which this build does not serve.
+    pub(crate) fn below_oldest(level: Level) -> Option<Self> {
+        (level < Level::OLDEST).then_some(Self::BelowOldestLevel { level })
+    }
+}
+
 /// What a higher feature level waits for: newer versions of some members, or, if there are none, only time.
 fn rises_when(older: &str) -> String {
     if older.is_empty() {

@@ -3,7 +3,6 @@
 use crate::error::Refusal;
 use crate::level::Level;
 use crate::log::ConfState;
-use crate::membership::level;
 use crate::memory_pressure::Pressure;
 use crate::roster::{RosterEntry, Route};
 use crate::types::{ClusterId, Index, MemberId, Term};
@@ -211,7 +210,7 @@ impl NodeStatus {
     /// Why no client is served, if the cluster is not formed or its feature level is too low.
     #[must_use]
     pub fn unserved(&self) -> Option<Refusal> {
-        if self.formed { level::below_oldest(self.level) } else { Some(Refusal::NotFormed) }
+        if self.formed { Refusal::below_oldest(self.level) } else { Some(Refusal::NotFormed) }
     }
 
     /// Whether the roster admits this name as a learner that is never promoted.

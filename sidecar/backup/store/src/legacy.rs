@@ -4,8 +4,7 @@
 //! A history's first record ends the inference.
 
 use crate::archive::{Chain, Point};
-use crate::history::History;
-use crate::plan::{Origin, Refusal};
+use crate::history::{Backup, History};
 use crate::record::{Record, relative};
 
 /// A backup without a quorum is behind the archive although it is later. Beyond this, the volumes may have been rolled back instead.
@@ -42,21 +41,16 @@ pub(crate) fn replaces(new: &History, old: &History) -> bool {
     is_unrecorded(new) && !old.is_after(new.id()) && seems_to_follow(new, old)
 }
 
-/// Whether a history may have come from `origin`: without an ancestry, any newer one may.
-pub(crate) fn may_descend_from(history: &History, origin: Origin<'_>) -> bool {
+/// Whether a history may have come from data that was taken at this Unix time: without an ancestry, any newer one may.
+pub(crate) fn may_descend_from(history: &History, taken: Option<i64>) -> bool {
     let last = history.extent.millis.as_ref().map(|millis| millis.end() / 1000);
-    history.ancestry().is_none() && last > origin.taken
+    history.ancestry().is_none() && last > taken
 }
 
-/// Fails if a history has no records, and its times and indexes disagree on whether the backup or the archive is newer.
-pub(crate) fn check_order(history: &History) -> Result<(), Refusal> {
-    if is_unrecorded(history)
-        && let Some((backup, end)) = history.newest_backup().zip(history.newest_chain().map(Chain::end))
-        && backup.point().is_some_and(|point| are_unordered(point, end))
-    {
-        return Err(Refusal::Unordered { backup: backup.file.key.clone(), revision: end.revision });
-    }
-    Ok(())
+/// The newest backup and the archive's end, if a history has no records, and its times and indexes disagree on which of them is newer.
+pub(crate) fn unordered(history: &History) -> Option<(&Backup, Point)> {
+    let (backup, end) = history.newest_backup().zip(history.newest_chain().map(Chain::end))?;
+    (is_unrecorded(history) && are_unordered(backup.point()?, end)).then_some((backup, end))
 }
 
 /// Whether the one with the lower index is clearly the later one. A chain's number is the time of its start.

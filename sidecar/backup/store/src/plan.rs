@@ -247,8 +247,9 @@ pub struct Origin<'a> {
 /// A person has given up the `discarded` cluster IDs.
 #[must_use]
 pub fn superseding<'a>(own: &'a Catalog, origin: Origin<'_>, discarded: &[String]) -> Option<&'a History> {
-    let follows =
-        |history: &History| history.descends_from(origin.id) || legacy::may_descend_from(history, origin);
+    let follows = |history: &History| {
+        history.descends_from(origin.id) || legacy::may_descend_from(history, origin.taken)
+    };
     let discarded: Vec<String> = discarded.iter().flat_map(|text| cluster_ids(text)).collect();
     let mut others = own
         .current()

@@ -24,11 +24,6 @@ pub(crate) fn refuses(membership: &Membership, understood: Level, command: &[u8]
     (needed > level).then(|| Refusal::LevelTooLow { needed, level, older: older(membership, needed) })
 }
 
-/// Refuses every client while the cluster's level is one at which this build does not serve.
-pub(crate) fn below_oldest(level: Level) -> Option<Refusal> {
-    (level < Level::OLDEST).then_some(Refusal::BelowOldestLevel { level })
-}
-
 /// The members that do not understand a level, with their versions.
 fn older(membership: &Membership, needed: Level) -> String {
     let older = membership.routes.values().filter(|route| route.level < needed);

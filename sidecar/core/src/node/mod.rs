@@ -373,7 +373,7 @@ impl Node {
         } else if !self.members.membership().formed && !mutant!(ServedBeforeFormed) {
             Some(Refusal::NotFormed)
         } else {
-            level::below_oldest(self.members.membership().level)
+            Refusal::below_oldest(self.members.membership().level)
         }
     }
 

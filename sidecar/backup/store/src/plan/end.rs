@@ -46,7 +46,9 @@ pub(super) fn step<'a>(catalog: &'a Catalog, history: &'a History) -> Result<Ste
     if let Some(backup) = backup.filter(|backup| backup.position.is_none()) {
         return Ok(Step::Inspect(backup));
     }
-    legacy::check_order(history)?;
+    if let Some((backup, end)) = legacy::unordered(history) {
+        return Err(Refusal::Unordered { backup: backup.file.key.clone(), revision: end.revision });
+    }
     let mut index =
         backup.and_then(Backup::point).into_iter().chain(chain.map(Chain::end)).map(|end| end.index).max();
     let mut sources = sources_of(history, u64::MAX);

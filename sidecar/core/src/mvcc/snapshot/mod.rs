@@ -36,10 +36,11 @@
 mod expand;
 mod legacy;
 mod read;
+mod restore;
 mod write;
 
 pub use expand::ExpandedChunk;
-pub(super) use read::restore;
+pub(super) use restore::restore;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
