@@ -78,12 +78,6 @@ impl Migration<'_> {
         let etcd = Store::connect(&self.source).await?;
         let (status, mut findings) = (etcd.status().await?, Findings::default());
         checks::source(&status, &mut findings);
-        if let Some(old) =
-            members.iter().find(|member| self.args.prepare && member.version.starts_with("0.3."))
-        {
-            findings
-                .problem(format!("--prepare needs 0.4.0 or later, and {} runs {}", old.name, old.version));
-        }
         findings.conclude(self.args.note, REFUSED, UNCHANGED)?;
         let auth = changes::auth_state(&etcd, &self.args.data_dir).await?;
         let baseline = Baseline { auth, leases: changes::observe(&etcd).await? };
