@@ -53,6 +53,7 @@ fn piped(input: &str) -> Result<Outcome> {
 }
 
 fn cluster(name: &str, spec: &str) -> String {
+    let spec = spec.replacen('{', "{access: {scope: Namespace}, ", 1);
     format!(
         "apiVersion: outrigger.dev/v1alpha1\nkind: RaftCluster\nmetadata: {{name: {name}}}\nspec: {spec}\n"
     )

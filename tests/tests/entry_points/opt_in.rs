@@ -76,19 +76,18 @@ fn e2e_stops_at_an_unknown_context() -> Result<()> {
 }
 
 #[test]
-fn e2e_loads_and_passes_each_release() -> Result<()> {
+fn e2e_loads_and_passes_the_previous_release() -> Result<()> {
     let sandbox = sandbox()?;
     sandbox.stub("../checkout/target/debug/outrigger-e2e", "echo 'from-release about'")?;
     sandbox.stub("busybox", "")?;
     let run = sandbox.run("PROFILE=dev bash tests/e2e.sh from-release")?;
     ensure!(run.succeeded, "{}", run.output);
-    for commit in ["696bd0b", "c27cb4c8", "d33a03ca", "a75ce7b6"] {
-        let push = format!("buildah --storage-driver vfs push --quiet outrigger:released-{commit} ");
-        assert_eq!(run.calls_of(&push).len(), 1);
-        ensure!(run.calls_of("clusterctl load")[0].line.contains(&format!("images/released-{commit}/")));
-        let flag = format!("--released {commit}=release-{commit}/src/charts/outrigger");
-        ensure!(run.calls_of("outrigger-e2e --plugin")[0].line.contains(&flag));
-    }
+    let commit = "7a70a7ce";
+    let push = format!("buildah --storage-driver vfs push --quiet outrigger:released-{commit} ");
+    assert_eq!(run.calls_of(&push).len(), 1);
+    ensure!(run.calls_of("clusterctl load")[0].line.contains(&format!("images/released-{commit}/")));
+    let flag = format!("--released {commit}=release-{commit}/src/charts/outrigger");
+    ensure!(run.calls_of("outrigger-e2e --plugin")[0].line.contains(&flag));
     Ok(())
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     db.patch(&json!({"template": {"spec": {"topologySpreadConstraints": null}}})).await?;
     db.ready().await?;
     ensure!(Containers::of(kubectl, "db").await? == before, "the new default spread restarted a container");
-    seen("pods with the default spread of 696bd0b get today's without a restart");
+    seen("pods with their own spread get the default one without a restart");
 
     update_while_the_operator_dies(&db, &before).await?;
     for (image, symptom) in [(MISSING_IMAGE, "invalid reference format"), (CRASHING_IMAGE, "exit code")] {
