@@ -870,7 +870,7 @@ spec:
                     nullable: true
                     type: integer
                   maxConnections:
-                    description: The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 1024.
+                    description: The most client connections to one member. Defaults to 16384, or to as few as 512 if the sidecar's memory limit has no room for more.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -892,7 +892,7 @@ spec:
                     nullable: true
                     type: integer
                   maxWatchStreams:
-                    description: The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more. A cluster from an earlier operator keeps that operator's minimum of 3072.
+                    description: The most watch streams on one member. Defaults to 40000, or to as few as 768 if the sidecar's memory limit has no room for more.
                     format: int32
                     maximum: 10000000.0
                     minimum: 1.0
@@ -1441,7 +1441,7 @@ spec:
                     - trace
                     type: string
                   resources:
-                    description: Requests and limits. If absent, a new cluster requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
+                    description: Requests and limits. If absent, the sidecar requests 50m of CPU and 128Mi of memory. Set `{}` to request nothing.
                     nullable: true
                     properties:
                       limits:
@@ -2707,7 +2707,7 @@ spec:
                 nullable: true
                 type: string
               singleton:
-                description: The program of `spec.singleton`. Absent while the sidecars are older than 0.4.0.
+                description: The program of `spec.singleton`.
                 nullable: true
                 properties:
                   files:
