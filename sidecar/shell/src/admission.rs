@@ -66,8 +66,8 @@ pub fn judge(called: &Called<'_>, claim: &Claim) -> Result<MemberId, Refused> {
 /// A peer whose version is too old to share a cluster with this one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{name} runs version {version}, which understands feature level {understood}, and this version needs level {}: stop all members, and \
-     start them with the new version",
+    "{name} runs version {version}, which understands feature level {understood}, and its peer needs level {}: start it with the new \
+     version. If most voters run the old one, stop all members first",
     Level::OLDEST
 )]
 pub struct TooOld {

@@ -57,8 +57,9 @@ pub enum Refusal {
     },
     /// The endpoints may be wrong.
     #[error(
-        "the directory has the files of an earlier run, but the cluster has other files: check the endpoints. To keep them, copy the \
-         directory and pass the copy to `outrigger files import --replace`. Then remove the directory; on Kubernetes, delete the pod"
+        "the directory has the files of an earlier run, but the cluster has other files: check the endpoints. To use the cluster's files, \
+         move the directory away; on Kubernetes, delete the pod. Only if the directory's files are newer, first pass a copy of it to \
+         `outrigger files import --replace`"
     )]
     Other,
 }

@@ -274,8 +274,8 @@ async fn a_dialled_peer_below_the_oldest_level_is_refused_with_the_remedy() {
     let first = sender.next().await;
     assert!(matches!(first, Event::Unreachable { .. }), "the node learns of no handshake: {first:?}");
     let failures = format!("{:?}", sender.local.metrics.peer_failures(MemberId(2)));
-    let remedy = "orders-2 runs version 0.3.0, which understands feature level 3, and this version needs level 4: stop all members, and \
-                  start them with the new version";
+    let remedy = "orders-2 runs version 0.3.0, which understands feature level 3, and its peer needs level 4: start it with the new \
+                  version. If most voters run the old one, stop all members first";
     assert!(failures.contains(remedy), "{failures}");
 }
 
