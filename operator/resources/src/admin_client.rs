@@ -17,9 +17,9 @@ use hyper_util::rt::TokioIo;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::direct_singleton_request::Directive;
 use outrigger_proto::v1::{
-    AbandonRequest, AdmitRequest, DirectSingletonRequest, FormRequest, RestoreRequest, ScrubRequest,
-    SingletonRequest, SingletonResponse, StagePreviousRequest, StageRequest, Staged, StatusRequest,
-    StatusResponse, TransferRequest,
+    AbandonRequest, AdmitRequest, DirectSingletonRequest, FormRequest, FoundRequest, RestoreRequest,
+    ScrubRequest, SingletonRequest, SingletonResponse, StagePreviousRequest, StageRequest, Staged,
+    StatusRequest, StatusResponse, TransferRequest,
 };
 use outrigger_tls::{ClientStream as TlsStream, ConnectError, Ends, Expected};
 use tokio::net::TcpStream;
@@ -162,7 +162,17 @@ impl AdminClients {
         call.finish(client.status(call.request(StatusRequest {}))).await
     }
 
-    /// Makes a member with an empty disk the founder of a cluster, which begins with its staged file if the request names one.
+    /// Makes a member with an empty disk the founder of a new cluster.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn found(&self, at: &Callee, request: FoundRequest) -> Result<(), AdminError> {
+        let call = self.change("Found", at);
+        let mut client = self.client(at)?;
+        call.finish(client.found(call.request(request))).await.map(drop)
+    }
+
+    /// Makes a member with an empty disk the founder of a restored cluster, which begins with its staged file if the request names one.
     ///
     /// # Errors
     /// See [`AdminError`].

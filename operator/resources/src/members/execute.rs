@@ -29,6 +29,10 @@ pub async fn call(
 ) -> Result<Work, AdminError> {
     let at = |pod: PodId| Callee { pod: name.pod(pod), address: at(pod) };
     match step {
+        // A new cluster begins at revision 1, as etcd does. A restore begins at the clock's revision, even without a file.
+        Step::Found { pod, permit, roster, seeds, revision_bump: 0, .. } if permit.staged.is_none() => {
+            clients.found(&at(pod), found_request(&permit, &roster, seeds)).await?;
+        }
         Step::Found { pod, permit, roster, seeds, revision_bump, exclude } => {
             let request = v1::RestoreRequest {
                 founding: Some(found_request(&permit, &roster, seeds)),
