@@ -7,8 +7,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use outrigger_connect::follow::skip::{self, Attempt};
 use outrigger_proto::{Message as _, v1};
 use outrigger_server::runtime::app_replay;
+use outrigger_text::PathError;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -23,19 +25,16 @@ use crate::output::{Format, Output, insert_bytes, note};
 const PREVIEW_BYTES: usize = 2048;
 /// How many copies of a command are listed by number.
 const LISTED_COPIES: usize = 10;
-/// An attempt to skip commits two entries, and waits for every member in between.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Each attempt renews the hold on the command, which the leader releases after 30 s.
-const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(endpoints: &Endpoints, verb: AppVerb, output: &mut Output) -> Result<(), CliError> {
     match verb {
         AppVerb::Show { number, file } => show(endpoints, number.unwrap_or(0), file.as_deref(), output).await,
         AppVerb::Skip { number, keep_hold: true, .. } => {
-            let (response, message) = attempt(endpoints, number, true).await?;
-            print_skip(number, &response, &message, output)
+            print_skip(number, skip::attempt(endpoints, number, true).await?, output)
         }
-        AppVerb::Skip { number, wait, keep_hold: false } => skip(endpoints, number, wait, output).await,
+        AppVerb::Skip { number, wait, keep_hold: false } => {
+            print_skip(number, skip::until_skipped(endpoints, number, wait, note).await?, output)
+        }
         AppVerb::Save { wait } => save(endpoints, wait, output).await,
         AppVerb::Version => {
             app_version::run(endpoints, v1::ApplicationVersionRequest::default(), output).await
@@ -64,7 +63,7 @@ async fn show(
     if let Some(path) = file {
         let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let written = created.and_then(|mut file| file.write_all(data));
-        written.map_err(|source| CliError::File { path: path.to_owned(), done: "written", source })?;
+        written.map_err(PathError::of(path, "written"))?;
     }
     if output.format() == Format::Json {
         let mut fields = Map::from_iter([
@@ -124,87 +123,21 @@ fn listed(numbers: &[u64]) -> String {
     }
 }
 
-async fn skip(
-    endpoints: &Endpoints,
-    number: u64,
-    wait: Duration,
-    output: &mut Output,
-) -> Result<(), CliError> {
-    let (started, mut last_note) = (Instant::now(), String::new());
-    // A wrong endpoint fails at once, and is not retried until the deadline.
-    endpoints.admin().await?;
-    loop {
-        let (response, message) = attempt(endpoints, number, started.elapsed() < wait).await?;
-        if response.skipped {
-            return print_skip(number, &response, &message, output);
-        }
-        if message != last_note {
-            note(&message);
-            last_note = message;
-        }
-        tokio::time::sleep(ATTEMPT_PAUSE).await;
-    }
-}
-
-/// Succeeds if the command is skipped, or if `keep_hold` is set and another attempt may skip it. Also returns a line for people.
-async fn attempt(
-    endpoints: &Endpoints,
-    number: u64,
-    keep_hold: bool,
-) -> Result<(v1::SkipCommandResponse, String), CliError> {
-    match request_skip(endpoints, number, keep_hold).await {
-        Ok(response) => {
-            let message = describe_skip(number, &response);
-            Ok((response, message))
-        }
-        Err(error) if keep_hold && error.is_temporary() => {
-            Ok((v1::SkipCommandResponse::default(), format!("retrying: {error}")))
-        }
-        Err(error) => Err(error),
-    }
-}
-
-async fn request_skip(
-    endpoints: &Endpoints,
-    number: u64,
-    keep_hold: bool,
-) -> Result<v1::SkipCommandResponse, CliError> {
-    let mut asked = endpoints.with_timeout(ATTEMPT_TIMEOUT).admin().await?;
-    let request = v1::SkipCommandRequest { number, keep_hold };
-    let response = asked.within.answer(asked.client.skip_command(request)).await;
-    let response = response.map_err(|status| asked.refused(&status))?.into_inner();
-    let is_applied = response.unconfirmed.iter().any(|member| member.applied);
-    if response.skipped || (keep_hold && !is_applied) {
-        return Ok(response);
-    }
-    let remedy =
-        if is_applied { "deploy a version that can apply it instead" } else { "every member must confirm" };
-    Err(CliError::NotSkipped { number, remedy, reasons: reasons(&response) })
-}
-
-fn reasons(response: &v1::SkipCommandResponse) -> Vec<String> {
-    response.unconfirmed.iter().map(|member| format!("{}: {}", member.name, member.reason)).collect()
-}
-
-fn describe_skip(number: u64, response: &v1::SkipCommandResponse) -> String {
-    match (response.skipped, response.copies.as_slice()) {
-        (true, []) => format!("command {number} is skipped"),
-        (true, copies) => format!("command {number} is skipped, and so are its copies: {}", listed(copies)),
-        (false, _) => format!("waiting for {}", reasons(response).join("; ")),
-    }
-}
-
 fn print_skip(
     number: u64,
-    response: &v1::SkipCommandResponse,
-    message: &str,
+    Attempt { response, obstacle }: Attempt,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    let message = match (response.skipped, response.copies.as_slice()) {
+        (true, []) => format!("command {number} is skipped"),
+        (true, copies) => format!("command {number} is skipped, and so are its copies: {}", listed(copies)),
+        (false, _) => obstacle,
+    };
     match output.format() {
         Format::Json => output.json(
             &json!({ "number": number, "skipped": response.skipped, "copies": response.copies, "message": message }),
         )?,
-        Format::Table => output.line(message)?,
+        Format::Table => output.line(&message)?,
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! What the command line adds to a connection: it asks for the password, and repeats a denied command on the admin socket.
 
-pub(super) use outrigger_connect::{Asked, Endpoints, address};
 use outrigger_connect::{ClientOptions, ConnectError};
+pub(super) use outrigger_connect::{Endpoints, address};
 
 use super::error::CliError;
 use super::output::note;
@@ -14,20 +14,11 @@ pub(super) fn ask_password(client: &mut ClientOptions) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Runs a command for the client port. If that denies a command without credentials, it is repeated on the admin socket, if one is in use.
-///
-/// The client port comes first, so that a command acts as the local user wherever that is enough.
+/// [`outrigger_connect::or_socket`] for a command.
 pub(super) async fn or_socket<T>(
     endpoints: &Endpoints,
-    mut command: impl AsyncFnMut() -> Result<T, CliError>,
+    command: impl AsyncFnMut() -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let denied = match command().await {
-        Err(error) if error.is_connect(ConnectError::lacks_permission) => error,
-        done => return done,
-    };
-    if !endpoints.turn_to_socket().await {
-        return Err(denied);
-    }
-    note("the client port denied this command: repeating it as administrator on the admin socket");
-    command().await
+    let is_denied = |error: &CliError| error.is_connect(ConnectError::lacks_permission);
+    outrigger_connect::or_socket(endpoints, is_denied, note, command).await
 }

@@ -6,17 +6,18 @@ use std::path::PathBuf;
 use outrigger_backup::StoreError;
 use outrigger_backup::name::NameError;
 use outrigger_connect::ConnectError;
+use outrigger_connect::follow::FollowError;
 use outrigger_etcd_file::FileError;
 use outrigger_migrate::MigrateError;
 use outrigger_replicator::FilesError;
 use outrigger_restore::RestoreError;
 use outrigger_server::config::ConfigErrors;
-use outrigger_shell::recovery::RecoveryError;
+use outrigger_server::process::telemetry::TelemetryError;
 use outrigger_storage::identity::IdentityError;
+use outrigger_text::PathError;
+use outrigger_tls::CertsError;
 use outrigger_transfer::TransferError;
 use outrigger_wrapper::WrapperError;
-
-use crate::telemetry::TelemetryError;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +25,7 @@ pub(super) enum CliError {
     /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
-    /// An import did not bring all of the data; the text has the remedy.
+    /// The command was interrupted; the text has the remedy.
     #[error("{0}")]
     Incomplete(String),
     /// The settings are invalid.
@@ -33,71 +34,23 @@ pub(super) enum CliError {
     /// A member cannot be reached, or refuses.
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    /// A key or a certificate cannot be created.
+    /// A watch, a lease, a scrub or a skip has ended.
     #[error(transparent)]
-    Issue(#[from] outrigger_tls::IssueError),
-    /// The member restarted during a scrub.
-    #[error("{0} restarted before its scrub was complete: run the command again")]
-    ScrubInterrupted(String),
+    Follow(FollowError),
+    /// The certificates of a standalone cluster cannot be created.
+    #[error(transparent)]
+    Certs(#[from] CertsError),
     /// Problems remain after a scrub; each has its remedy.
     #[error("{name} has damage after the scrub: {}", problems.join("; "))]
     Unrepaired { name: String, problems: Vec<String> },
-    /// The events to watch are compacted.
-    #[error(
-        "the writes from revision {asked} on are compacted in part: start with --rev {oldest}, the oldest that is left (`outrigger get` shows the current values)"
-    )]
-    Compacted {
-        /// The revision from which on events were wanted.
-        asked: i64,
-        /// The oldest revision that can be watched.
-        oldest: i64,
-    },
-    /// Members did not confirm a skip.
-    #[error("command {number} was not skipped: {remedy}\n  {}", reasons.join("\n  "))]
-    NotSkipped {
-        number: u64,
-        remedy: &'static str,
-        /// One for each of those members.
-        reasons: Vec<String>,
-    },
     /// A save on demand has not ended in time.
     #[error(
         "the application has not finished saving within {0:?}, and may still do so: see `outrigger status`, or raise --wait"
     )]
     SaveTimedOut(std::time::Duration),
-    /// There is no such lease.
-    #[error("there is no lease {0}: it was revoked or has expired")]
-    NoLease(String),
-    /// A watch was resumed at a member of another cluster.
-    #[error(
-        "another cluster answers now ({now:016x} instead of {first:016x}), with revisions of its own: revision {next} of the first was not printed yet"
-    )]
-    OtherCluster {
-        /// The id of the cluster that answered first.
-        first: u64,
-        /// The id of the one that answers now.
-        now: u64,
-        /// The first revision whose events were not printed.
-        next: i64,
-    },
     /// A file cannot be read or written.
-    #[error("{path:?} could not be {done}")]
-    File {
-        path: PathBuf,
-        done: &'static str,
-        #[source]
-        source: io::Error,
-    },
-    /// The member sent more of a snapshot than it announced.
-    #[error(
-        "the member sends more than the {total} bytes of the snapshot that it announced: nothing was kept at {path:?}"
-    )]
-    Overlong {
-        /// The file that was not written.
-        path: PathBuf,
-        /// Bytes that the member announced.
-        total: u64,
-    },
+    #[error(transparent)]
+    File(#[from] PathError),
     /// Standard output failed.
     #[error("the output could not be written")]
     Output(#[from] io::Error),
@@ -152,9 +105,6 @@ pub(super) enum CliError {
     /// A data directory cannot be opened.
     #[error(transparent)]
     Directory(#[from] IdentityError),
-    /// A member's state cannot be read back from its data directory.
-    #[error("the member's state cannot be read back")]
-    Recovery(#[from] RecoveryError),
     /// A store of backups cannot be used, or refuses.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -163,7 +113,7 @@ pub(super) enum CliError {
     Name(#[from] NameError),
     /// A backup, a restore or a local snapshot file failed.
     #[error(transparent)]
-    Restore(#[from] RestoreError),
+    Restore(RestoreError),
     /// A data directory cannot be read.
     #[error("the data directory cannot be read: check that it exists and may be read")]
     Disk(#[source] outrigger_storage::fs::IoFailure),
@@ -181,12 +131,34 @@ impl From<TransferError> for CliError {
     }
 }
 
+impl From<RestoreError> for CliError {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Connect(error) => Self::Connect(error),
+            RestoreError::Output(error) => Self::Output(error),
+            other => Self::Restore(other),
+        }
+    }
+}
+
+impl From<FollowError> for CliError {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
+    fn from(error: FollowError) -> Self {
+        match error {
+            FollowError::Connect(error) => Self::Connect(error),
+            FollowError::Output(error) => Self::Output(error),
+            other => Self::Follow(other),
+        }
+    }
+}
+
 impl CliError {
     /// 2 if the caller must change the arguments or settings, 1 for everything else.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
     pub(super) fn exit_code(&self) -> u8 {
         match self {
-            Self::Usage(_) | Self::Config(_) | Self::Name(_) => 2,
+            Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Certs(CertsError::Usage(_)) => 2,
             Self::Connect(error) if error.is_usage() => 2,
             Self::Elect(error) if error.is_usage() => 2,
             Self::Migrate(error) if error.is_usage() => 2,

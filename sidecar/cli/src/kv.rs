@@ -3,10 +3,11 @@
 use std::io::Read;
 
 use bytes::Bytes;
+use outrigger_connect::follow::FollowError;
 use outrigger_connect::prefix_end;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
-use outrigger_text::lease_hex;
+use outrigger_text::{PathError, lease_hex};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -95,11 +96,7 @@ pub(super) fn value_or_input(given: Option<String>) -> Result<Vec<u8>, CliError>
         return Ok(value.into_bytes());
     }
     let mut value = Vec::new();
-    std::io::stdin().read_to_end(&mut value).map_err(|source| CliError::File {
-        path: "standard input".into(),
-        done: "read",
-        source,
-    })?;
+    std::io::stdin().read_to_end(&mut value).map_err(PathError::of("standard input".as_ref(), "read"))?;
     Ok(value)
 }
 
@@ -117,7 +114,11 @@ pub(super) async fn put(endpoints: &Endpoints, args: PutArgs, output: &mut Outpu
         let mut asked = endpoints.kv().await?;
         asked.within.answer(asked.client.put(request.clone())).await.map_err(|status| {
             let is_lease_gone = lease != 0 && status.code() == Code::NotFound;
-            if is_lease_gone { CliError::NoLease(lease_hex(lease)) } else { asked.refused(&status).into() }
+            if is_lease_gone {
+                FollowError::NoLease(lease_hex(lease)).into()
+            } else {
+                asked.refused(&status).into()
+            }
         })
     };
     let answer = or_socket(endpoints, send).await?.into_inner();

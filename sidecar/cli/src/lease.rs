@@ -1,22 +1,17 @@
 //! `lease grant`, `lease revoke`, `lease keep-alive`, `lease timetolive`, `lease list`.
 
-use std::time::Duration;
-
-use outrigger_connect::{ConnectError, first_answer};
+use outrigger_connect::follow::{FollowError, lease};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_text::lease_hex as hex;
 use serde_json::json;
 use tonic::Code;
 
 use super::args::LeaseVerb;
-use super::connect::{Asked, Endpoints};
+use super::connect::Endpoints;
 use super::error::CliError;
 use super::kv::{header_json, lease_id};
 use super::watch::output_closed;
 use crate::output::{Format, Output, insert_bytes, note};
-
-/// How long the command waits before it tries again to keep a lease alive.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(endpoints: &Endpoints, verb: LeaseVerb, output: &mut Output) -> Result<(), CliError> {
     match verb {
@@ -65,7 +60,7 @@ async fn revoke(endpoints: &Endpoints, id: i64, output: &mut Output) -> Result<(
     let answer = asked.within.answer(asked.client.lease_revoke(pb::LeaseRevokeRequest { id })).await;
     let answer = answer.map_err(|status| {
         if status.code() == Code::NotFound {
-            CliError::NoLease(hex(id))
+            CliError::Follow(FollowError::NoLease(hex(id)))
         } else {
             asked.refused(&status).into()
         }
@@ -78,52 +73,16 @@ async fn revoke(endpoints: &Endpoints, id: i64, output: &mut Output) -> Result<(
     Ok(())
 }
 
-/// Renews the lease three times within its TTL, until it is gone.
-///
-/// Without a leader no lease ends, so a renewed one is given up only when a member says that it is gone.
 async fn keep_alive(
     endpoints: &Endpoints,
     (id, once): (i64, bool),
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let mut was_renewed = false;
-    loop {
-        let mut renewed = renew(endpoints, id).await;
-        if renewed.as_ref().is_err_and(|error| error.is_connect(ConnectError::is_stale_token)) {
-            endpoints.forget_token();
-            renewed = renew(endpoints, id).await;
-        }
-        let seconds = match renewed {
-            Ok(seconds) => seconds,
-            Err(error) if was_renewed && !error.is_connect(ConnectError::is_denied) => {
-                note(&format!("not renewed, trying again: {error}"));
-                tokio::time::sleep(RETRY_AFTER).await;
-                continue;
-            }
-            Err(error) => return Err(error),
-        };
-        let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-        if ttl.is_zero() {
-            return Err(CliError::NoLease(hex(id)));
-        }
-        match output.format() {
-            Format::Json => output.json_line(&json!({ "id": hex(id), "ttl_seconds": seconds }))?,
-            Format::Table => output.line(&format!("lease {} lives {seconds} seconds more", hex(id)))?,
-        }
-        if once {
-            return Ok(());
-        }
-        was_renewed = true;
-        tokio::time::sleep(ttl / 3).await;
-    }
-}
-
-/// Renews the lease, and returns its TTL in seconds; 0 if it is gone.
-async fn renew(endpoints: &Endpoints, id: i64) -> Result<i64, CliError> {
-    let mut asked = endpoints.lease().await?;
-    let Asked { client, within, .. } = &mut asked;
-    let renewed = within.answer(first_answer(client, id)).await;
-    Ok(renewed.map_err(|status| asked.refused_read(&status))?.ttl)
+    let mut show = |seconds| match output.format() {
+        Format::Json => output.json_line(&json!({ "id": hex(id), "ttl_seconds": seconds })),
+        Format::Table => output.line(&format!("lease {} lives {seconds} seconds more", hex(id))),
+    };
+    Ok(lease::keep_alive(endpoints, (id, once), note, &mut show).await?)
 }
 
 async fn time_to_live(
@@ -136,7 +95,7 @@ async fn time_to_live(
     let answer = asked.within.answer(asked.client.lease_time_to_live(request)).await;
     let answer = answer.map_err(|status| asked.refused_read(&status))?.into_inner();
     if answer.granted_ttl == 0 {
-        return Err(CliError::NoLease(hex(id)));
+        return Err(CliError::Follow(FollowError::NoLease(hex(id))));
     }
     match output.format() {
         Format::Json => {

@@ -3,7 +3,6 @@
 //! Exit codes: 0 done, 1 failed, 2 bad usage. Answers go to standard output, errors with their fix to standard error.
 
 mod alarm;
-mod allocator;
 mod app;
 mod app_version;
 mod args;
@@ -12,7 +11,6 @@ mod certs;
 mod connect;
 mod elect;
 mod error;
-mod export;
 mod files;
 mod import;
 mod kv;
@@ -26,9 +24,8 @@ mod retired;
 mod run;
 mod scrub;
 mod snapshot;
-mod stage_file;
 mod status;
-mod telemetry;
+mod terminal;
 mod txn;
 mod txn_syntax;
 mod wal_dump;
@@ -46,7 +43,6 @@ use connect::{Endpoints, or_socket};
 use error::CliError;
 use output::{Output, complain};
 use outrigger_connect::{ConnectError, default_to_etcdctl};
-use outrigger_restore::RestoreError;
 
 /// Does what the command line says.
 #[must_use]
@@ -67,11 +63,7 @@ pub fn main(cli: Cli) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         // The reader has closed the pipe, as in `outrigger get … | head`: that is no failure.
-        Err(CliError::Output(error) | CliError::Restore(RestoreError::Output(error)))
-            if error.kind() == std::io::ErrorKind::BrokenPipe =>
-        {
-            ExitCode::SUCCESS
-        }
+        Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
             complain(&error);
             ExitCode::from(error.exit_code())
@@ -157,11 +149,11 @@ async fn execute(endpoints: &Endpoints, verb: AskVerb, output: &mut Output) -> R
         AskVerb::Snapshot(SnapshotVerb::Save { file }) => snapshot::save(endpoints, &file, output).await,
         AskVerb::Snapshot(SnapshotVerb::Export { dir, file, work_dir, when_asked, damage }) => {
             if file.as_os_str() == "-" {
-                return export::to_stdout(&dir, &work_dir, when_asked, &damage);
+                return snapshot::export_to_stdout(&dir, &work_dir, when_asked, &damage);
             }
             snapshot::export(&dir, &file, &damage, output)
         }
-        AskVerb::Snapshot(SnapshotVerb::Stage(args)) => stage_file::stage(endpoints, &args, output).await,
+        AskVerb::Snapshot(SnapshotVerb::Stage(args)) => snapshot::stage(endpoints, &args, output).await,
         AskVerb::Snapshot(SnapshotVerb::Status { file }) => snapshot::status(&file, output),
         AskVerb::App(verb) => app::run(endpoints, verb, output).await,
         AskVerb::Backup(verb) => backup::run(endpoints, *verb, output).await,

@@ -10,7 +10,7 @@ use super::status;
 use crate::output::{Format, Output};
 
 pub(super) async fn list(endpoints: &Endpoints, output: &mut Output) -> Result<(), CliError> {
-    let members = StatusJson::from(&status::fetch(endpoints).await?).members;
+    let members = StatusJson::from(&endpoints.status().await?).members;
     match output.format() {
         Format::Json => {
             output.json(&json!({ "members": members }))?;
@@ -41,7 +41,7 @@ fn select(status: &v1::StatusResponse, given: &str) -> Result<(u64, String), Cli
 }
 
 pub(super) async fn remove(endpoints: &Endpoints, given: &str, output: &mut Output) -> Result<(), CliError> {
-    let status = status::fetch(endpoints).await?;
+    let status = endpoints.status().await?;
     let (member_id, name) = select(&status, given)?;
     let request = v1::RemoveRequest {
         cluster_id: status.cluster_id,
@@ -74,7 +74,7 @@ pub(super) async fn transfer(
     given: Option<&str>,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let status = status::fetch(endpoints).await?;
+    let status = endpoints.status().await?;
     let (to, to_name) = given.map(|given| select(&status, given)).transpose()?.unwrap_or_default();
     let request = v1::TransferRequest { cluster_id: status.cluster_id, to, to_name };
     let mut asked = endpoints.admin().await?;

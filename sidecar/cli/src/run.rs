@@ -1,10 +1,10 @@
 //! `outrigger run`: check the settings, set up logging, hand over to `wiring`.
 
 use outrigger_server::config::{Config, RunArgs};
+use outrigger_server::process::{allocator, telemetry};
 use outrigger_server::wiring;
 
 use super::error::CliError;
-use super::{allocator, telemetry};
 
 pub(super) fn run(args: &RunArgs) -> Result<(), CliError> {
     let config = Config::load(args).map_err(CliError::Config)?;

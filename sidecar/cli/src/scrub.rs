@@ -1,7 +1,6 @@
 //! `scrub`: makes a member verify its files, and reports what it found.
 
-use std::time::{Duration, Instant};
-
+use outrigger_connect::follow::scrub::completion;
 use outrigger_proto::integrity::{IntegrityJson, ScrubJson};
 use outrigger_proto::v1;
 use serde_json::json;
@@ -9,14 +8,9 @@ use serde_json::json;
 use super::connect::Endpoints;
 use super::error::CliError;
 use super::output::{Format, Output};
-use super::status;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long to wait after the scrub for repairs that make no progress.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(endpoints: &Endpoints, wait: bool, output: &mut Output) -> Result<(), CliError> {
-    let before = status::fetch(endpoints).await?;
+    let before = endpoints.status().await?;
     let mut asked = endpoints.admin().await?;
     let response = asked.within.answer(asked.client.scrub(v1::ScrubRequest {})).await;
     let request = response.map_err(|status| asked.refused_read(&status))?.into_inner().request;
@@ -32,26 +26,6 @@ pub(super) async fn run(endpoints: &Endpoints, wait: bool, output: &mut Output) 
     print(&before, &after, output)?;
     let problems = after.problems();
     if problems.is_empty() { Ok(()) } else { Err(CliError::Unrepaired { name: before.name, problems }) }
-}
-
-/// Waits for the scrub, and then for the repairs.
-async fn completion(
-    endpoints: &Endpoints,
-    before: &v1::StatusResponse,
-    request: u64,
-) -> Result<v1::IntegrityStatus, CliError> {
-    let (mut repairs, mut progressed) = (0, Instant::now());
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let status = status::fetch(endpoints).await?;
-        let is_same = status.boot_nonce == before.boot_nonce && status.member_id == before.member_id;
-        let now = status.integrity.filter(|_| is_same).ok_or(CliError::ScrubInterrupted(status.name))?;
-        if now.scrub_served < request || now.value_repairs + now.file_repairs > repairs {
-            (repairs, progressed) = (now.value_repairs + now.file_repairs, Instant::now());
-        } else if now.damaged_files == 0 || progressed.elapsed() > REPAIR_TIMEOUT {
-            return Ok(now);
-        }
-    }
 }
 
 fn print(before: &v1::StatusResponse, after: &IntegrityJson, output: &mut Output) -> Result<(), CliError> {

@@ -1,35 +1,26 @@
-//! `snapshot save FILE` streams a member's snapshot into a file that is there whole or not at all; `snapshot export DIR FILE` makes one of a stopped
-//! member's data; `snapshot status FILE` reads one.
+//! `snapshot save`, `export`, `stage` and `status`: passes the arguments to `outrigger_restore`, and prints the results.
 
+use std::fs::File;
+use std::io::{self, BufRead as _, Write as _};
 use std::path::Path;
-use std::sync::Arc;
 
-use outrigger_core::snapshot::SavedState;
-use outrigger_core::types::{Index, MemberId, Term};
-use outrigger_etcd_file::{self as etcd_file, Found, Origin};
-use outrigger_proto::v1;
-use outrigger_proto::v1::admin_client::AdminClient;
-use outrigger_restore::{Content, Draft};
-use outrigger_server::lifecycle::draw;
-use outrigger_shell::offline::{self, Outcome};
-use outrigger_storage::WalOptions;
-use outrigger_storage::fs::RealFs;
-use outrigger_storage::identity::DataDir;
-use outrigger_text::Progress;
+use outrigger_etcd_file::{self as etcd_file, Found};
+use outrigger_proto::v1::Staged;
+use outrigger_restore::{ExportOptions, Exported, StageFileOptions};
+use outrigger_text::PathError;
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use tonic::transport::Channel;
 
-use super::args::DamageArgs;
-use super::connect::{Asked, Endpoints};
+use super::args::{DamageArgs, StageFileArgs};
+use super::connect::Endpoints;
 use super::error::CliError;
 use super::lost;
+use super::terminal::Terminal;
 use crate::output::{Format, Output};
 
 pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output) -> Result<(), CliError> {
-    let mut asked = endpoints.admin().await?;
-    let written = receive(&mut asked, Content::Snapshot, v1::SnapshotRequest::default(), path).await?;
+    let written = outrigger_restore::save_file(endpoints, path, &Terminal).await?;
     match output.format() {
         Format::Json => output.json(&json!({ "file": path, "bytes": written }))?,
         Format::Table => output.line(&format!("{written} bytes saved at {}", path.display()))?,
@@ -37,33 +28,31 @@ pub(super) async fn save(endpoints: &Endpoints, path: &Path, output: &mut Output
     Ok(())
 }
 
-/// Streams a member's snapshot into a file, and returns its length.
-pub(super) async fn receive(
-    asked: &mut Asked<AdminClient<Channel>>,
-    content: Content,
-    request: v1::SnapshotRequest,
-    path: &Path,
-) -> Result<u64, CliError> {
-    let progress = Progress::start("Saving the snapshot");
-    let answer = match content {
-        Content::Snapshot => asked.within.answer(asked.client.snapshot(request)).await,
-        Content::Base => asked.within.answer(asked.client.base(request)).await,
+pub(super) async fn stage(
+    endpoints: &Endpoints,
+    args: &StageFileArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let options = StageFileOptions {
+        file: &args.file,
+        bytes: args.bytes,
+        sha256: args.sha256.as_deref(),
+        source: args.source.as_deref(),
     };
-    let mut stream = answer.map_err(|status| asked.refused_read(&status))?.into_inner();
-    let mut draft = Draft::create(path)?;
-    let mut total = 0;
-    while let Some(part) =
-        asked.within.answer(stream.message()).await.map_err(|status| asked.refused_read(&status))?
-    {
-        total = part.total_bytes;
-        draft.write(&part.chunk)?;
-        progress.set_total(total);
-        progress.add(part.chunk.len());
-        if draft.written() > total {
-            return Err(CliError::Overlong { path: path.to_owned(), total });
+    let (Staged { keys, revision, bytes, .. }, before) =
+        outrigger_restore::stage_file(endpoints, options).await?;
+    match output.format() {
+        Format::Json => output.json(&json!({ "keys": keys, "revision": revision, "bytes": bytes }))?,
+        Format::Table => {
+            output.line(&format!(
+                "{keys} keys at revision {revision}, {bytes} bytes: staged, to bootstrap a cluster from"
+            ))?;
+            if let Some(Staged { keys, source, .. }) = before {
+                output.line(&format!("it replaces {keys} keys that were staged before: {source}"))?;
+            }
         }
     }
-    Ok(draft.finish(total)?)
+    Ok(())
 }
 
 pub(super) fn export(
@@ -72,46 +61,15 @@ pub(super) fn export(
     damage: &DamageArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    if damage
-        .assume
-        .iter()
-        .any(|one| damage.assume.iter().any(|other| one.index == other.index && one != other))
-    {
-        return Err(CliError::Usage("--assume gives one transaction two different results".to_owned()));
-    }
-    let fs = RealFs::shared();
-    let owner = owner(dir)?;
-    let progress = Progress::start("Exporting");
-    // Opening the directory locks it, so that no member runs on it meanwhile.
-    let opened = DataDir::open(Arc::clone(&fs), dir, MemberId(draw()))?;
-    let options = WalOptions { must_exist: true, ..WalOptions::new(owner.cluster, owner.member) };
-    let salvaged = offline::last_state_assuming(fs, dir, options, &damage.assume)?;
-    let assumed = salvaged.assumed.clone();
-    let mut named = damage.assume.iter().filter_map(|assumption| assumption.index);
-    if let Some(index) = named.find(|named| assumed.iter().all(|(index, _)| index != named)) {
-        return Err(CliError::Usage(format!(
-            "--assume names index {index}, but no transaction there needs it"
-        )));
-    }
-    let skipped: Vec<_> = salvaged
-        .damaged
-        .iter()
-        .map(|id| v1::LostValue { key: id.key.clone(), revision: id.revision, length: id.len })
-        .collect();
-    let (dropped, assumed): (Vec<_>, Vec<_>) =
-        assumed.into_iter().partition(|(_, outcome)| *outcome == Outcome::Skip);
-    let dropped: Vec<_> = dropped.iter().map(|(index, _)| index.0).collect();
-    let view = salvaged.applier.view().without(&salvaged.damaged);
-    let state = if damage.skip_damaged { salvaged.applier } else { salvaged.whole()? };
-    let header = state.header();
-    let origin = Origin { applied: state.applied(), term: header.term, ..owner };
-    let saved = SavedState { view, metadata: header.metadata() };
-    let mut draft = Draft::create(path)?;
-    let written = draft.fill(|file| etcd_file::save(&saved, origin, file))?;
-    draft.finish(written)?;
-    drop(opened);
-    drop(progress);
-    let (keys, revision, index) = (saved.view.len(), saved.view.revision().0, origin.applied.0);
+    let options = ExportOptions {
+        dir,
+        path,
+        skip_damaged: damage.skip_damaged,
+        assume: &damage.assume,
+        reporter: &Terminal,
+    };
+    let Exported { written, keys, revision, index, skipped, dropped, assumed } =
+        outrigger_restore::export(options)?;
     match output.format() {
         Format::Json => {
             let skipped: Vec<_> = skipped.iter().map(lost::to_json).collect();
@@ -145,15 +103,31 @@ pub(super) fn export(
     Ok(())
 }
 
-/// Whose directory it is.
-fn owner(dir: &Path) -> Result<Origin, CliError> {
-    let identity = DataDir::load(&*RealFs::shared(), dir)?;
-    let found = identity.and_then(|identity| Some((identity.cluster?, identity.member)));
-    let (cluster, member) = found.ok_or_else(|| {
-        let said = "there is no member of a cluster in it: name a member's data directory (--data-dir of `outrigger run`)";
-        CliError::Usage(format!("{}: {said}", dir.display()))
-    })?;
-    Ok(Origin { cluster, member, applied: Index(0), term: Term(0) })
+/// Writes the snapshot of a stopped member's data to standard output, by way of a file in `work`.
+///
+/// # Errors
+/// As for a file; and when nobody asks, or nobody reads any more.
+pub(super) fn export_to_stdout(
+    dir: &Path,
+    work: &Path,
+    when_asked: bool,
+    damage: &DamageArgs,
+) -> Result<(), CliError> {
+    let path = work.join("export.db");
+    // Standard output has the file, so what was skipped or assumed goes to standard error.
+    let is_reported = damage.skip_damaged || !damage.assume.is_empty();
+    let mut report =
+        Output::to(if is_reported { Box::new(io::stderr()) } else { Box::new(io::sink()) }, Format::Table);
+    export(dir, &path, damage, &mut report)?;
+    let failed = PathError::of(&path, "read");
+    let mut file = File::open(&path).map_err(failed)?;
+    // The open file stays until it is read: nothing is left behind, however this ends.
+    std::fs::remove_file(&path).map_err(failed)?;
+    if when_asked {
+        io::stdin().lock().read_line(&mut String::new()).map_err(CliError::Output)?;
+    }
+    let mut out = io::stdout().lock();
+    io::copy(&mut file, &mut out).and_then(|_| out.flush()).map_err(CliError::Output)
 }
 
 pub(super) fn status(path: &Path, output: &mut Output) -> Result<(), CliError> {

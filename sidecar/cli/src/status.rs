@@ -3,18 +3,11 @@
 use outrigger_proto::higher_level::HigherLevel;
 use outrigger_proto::integrity::IntegrityJson;
 use outrigger_proto::status_json::{ApplicationJson, LeaderJson, MemberJson, StatusJson};
-use outrigger_proto::v1;
 
 use super::app_version;
 use super::connect::Endpoints;
 use super::error::CliError;
 use crate::output::{Format, Output};
-
-pub(super) async fn fetch(endpoints: &Endpoints) -> Result<v1::StatusResponse, CliError> {
-    let mut asked = endpoints.admin().await?;
-    let answer = asked.within.answer(asked.client.status(v1::StatusRequest {})).await;
-    Ok(answer.map_err(|status| asked.refused_read(&status))?.into_inner())
-}
 
 fn integrity_lines(integrity: &IntegrityJson) -> Vec<(&'static str, String)> {
     let IntegrityJson { damage_events, damage_episodes, value_repairs, file_repairs, .. } = *integrity;
@@ -34,7 +27,7 @@ fn integrity_lines(integrity: &IntegrityJson) -> Vec<(&'static str, String)> {
 }
 
 pub(super) async fn show(endpoints: &Endpoints, output: &mut Output) -> Result<(), CliError> {
-    let status = StatusJson::from(&fetch(endpoints).await?);
+    let status = StatusJson::from(&endpoints.status().await?);
     match output.format() {
         Format::Json => output.json(&status)?,
         Format::Table => print(&status, output)?,

@@ -1,6 +1,7 @@
 //! `txn`: reads the lines, sends the transaction, prints what each operation answered.
 
 use outrigger_proto::etcdserverpb as pb;
+use outrigger_text::PathError;
 use pb::response_op::Response;
 use serde_json::{Value, json};
 
@@ -12,11 +13,8 @@ use crate::output::{Format, Output};
 
 pub(super) async fn run(endpoints: &Endpoints, args: TxnArgs, output: &mut Output) -> Result<(), CliError> {
     let text = if args.lines.is_empty() {
-        outrigger_text::read_text(std::io::stdin()).map_err(|source| CliError::File {
-            path: "standard input".into(),
-            done: "read",
-            source,
-        })?
+        outrigger_text::read_text(std::io::stdin())
+            .map_err(PathError::of("standard input".as_ref(), "read"))?
     } else {
         args.lines.join("\n")
     };

@@ -25,9 +25,9 @@ pub(super) fn dump(dir: &Path, output: &mut Output) -> Result<(), CliError> {
             Item::Frame(_) => frames += 1,
             Item::Identity(_) | Item::Damage(_) => {}
         }
-        if is_undecodable(&item) {
+        if item.is_undecodable() {
             undecodable.get_or_insert_with(|| line(&item).trim().to_owned());
-        } else if is_damaged(&item) {
+        } else if item.is_damaged() {
             damages.push(line(&item).trim().to_owned());
         }
         lines.push(line(&item));
@@ -106,24 +106,6 @@ fn line(item: &Item) -> String {
     }
 }
 
-/// Whether the item passes its checksum, but this version cannot decode it.
-fn is_undecodable(item: &Item) -> bool {
-    match item {
-        Item::Identity(_) | Item::Damage(_) => false,
-        Item::Segment(segment) => segment.other_version.is_some(),
-        Item::Frame(frame) => frame.records.error.is_some() && !frame.is_sealed_off,
-    }
-}
-
-/// Whether this is damage that no crash can cause.
-fn is_damaged(item: &Item) -> bool {
-    match item {
-        Item::Identity(_) | Item::Frame(_) => false,
-        Item::Segment(segment) => segment.is_damaged(),
-        Item::Damage(damage) => !damage.is_sealed_off && (damage.is_followed || damage.not_torn.is_some()),
-    }
-}
-
 fn frame_line(frame: &FrameItem) -> String {
     let FrameItem { segment: _, offset, number, bytes, payload_bytes, is_sealed_off, records } = frame;
     let RecordSummary { preamble, entries, span, entry_bytes, marks, hard_state, conf_state, seeds, error } =
@@ -192,7 +174,7 @@ fn value(item: &Item) -> Value {
             "until": damage.until,
             "sealed_off": damage.is_sealed_off,
             "followed": damage.is_followed,
-            "damaged": is_damaged(item),
+            "damaged": item.is_damaged(),
         } }),
     }
 }

@@ -1,32 +1,20 @@
 //! `watch`: prints the writes of keys as they happen, and resumes by itself after a lost connection or leader.
 
-mod position;
 mod render;
 
 use std::io;
 use std::os::fd::AsFd as _;
-use std::time::Duration;
 
-use futures::StreamExt as _;
-use outrigger_connect::{ClientChannel, ConnectError};
+use outrigger_connect::follow::Watch;
 use outrigger_proto::etcdserverpb as pb;
-use outrigger_text::error_chain;
-use pb::watch_client::WatchClient;
-use pb::watch_request::RequestUnion;
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Status, Streaming};
 
 use super::args::WatchArgs;
-use super::connect::{Asked, Endpoints, or_socket};
+use super::connect::{Endpoints, or_socket};
 use super::error::CliError;
 use super::kv::key_range;
 use crate::output::{Output, note};
-use position::Position;
-
-/// How long the command waits before it tries again to resume.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Watches until Ctrl-C, until nobody reads the output, or until the watch cannot go on.
 pub(super) async fn watch(
@@ -39,13 +27,14 @@ pub(super) async fn watch(
         key,
         range_end,
         prev_kv: args.prev_kv,
+        start_revision: args.rev,
         // Progress moves the position of a quiet watch forward, so that it is not compacted away under it.
         progress_notify: true,
         ..pb::WatchCreateRequest::default()
     };
-    let mut watch = Watch { endpoints, create, position: Position::new(args.rev) };
+    let mut watch = Watch::new(endpoints, create, note);
     tokio::select! {
-        ended = or_socket(endpoints, async || watch.run(output).await) => ended,
+        ended = or_socket(endpoints, async || Ok(watch.run(&mut |event| render::event(event, output)).await?)) => ended,
         _ = tokio::signal::ctrl_c() => Ok(()),
         () = output_closed() => Ok(()),
     }
@@ -58,127 +47,6 @@ pub(super) async fn output_closed() {
         Ok(stdout) => drop(stdout.ready(Interest::ERROR).await),
         // What cannot be waited for, as a file, is never closed by others.
         Err(_) => std::future::pending().await,
-    }
-}
-
-/// Why a running watch was interrupted; what to do about it is to wait, whatever the error advises elsewhere.
-fn reason(error: &CliError) -> String {
-    if let CliError::Connect(ConnectError::Refused { text, .. }) = error {
-        text.clone()
-    } else {
-        error_chain(error)
-    }
-}
-
-/// Why a stream of responses ended.
-enum Ended {
-    /// The watch cannot go on.
-    Finally(CliError),
-    /// The watch can be resumed.
-    Interrupted(CliError),
-}
-
-struct Watch<'a> {
-    endpoints: &'a Endpoints,
-    create: pb::WatchCreateRequest,
-    position: Position,
-}
-
-impl Watch<'_> {
-    /// Fails at once if the watch cannot begin; once it has begun, it is resumed for as long as it takes.
-    async fn run(&mut self, output: &mut Output) -> Result<(), CliError> {
-        let mut told = None;
-        loop {
-            let error = match self.follow(output, &mut told).await {
-                Ended::Interrupted(error)
-                    if self.position.has_begun() && !error.is_connect(ConnectError::is_denied) =>
-                {
-                    error
-                }
-                Ended::Finally(error)
-                    if self.position.has_begun() && error.is_connect(ConnectError::is_stale_token) =>
-                {
-                    error
-                }
-                Ended::Interrupted(error) | Ended::Finally(error) => return Err(error),
-            };
-            // The token may have expired since the watch began.
-            self.endpoints.forget_token();
-            // The same reason is told once, however long it lasts.
-            let reason = reason(&error);
-            if told.as_ref() != Some(&reason) {
-                note(&format!("interrupted, resuming from revision {}: {reason}", self.position.next()));
-                told = Some(reason);
-            }
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
-    }
-
-    /// Prints the events of one stream until it ends.
-    async fn follow(&mut self, output: &mut Output, told: &mut Option<String>) -> Ended {
-        let mut asked = match self.endpoints.watch().await {
-            Ok(asked) => asked,
-            Err(error) => return Ended::Interrupted(error.into()),
-        };
-        let interrupted =
-            |asked: &Asked<_>, status: &Status| Ended::Interrupted(asked.refused_read(status).into());
-        let within = asked.within;
-        let (mut responses, first) = match within.answer(self.begin(&mut asked.client)).await {
-            Ok(begun) => begun,
-            Err(status) => return interrupted(&asked, &status),
-        };
-        let mut response = first;
-        loop {
-            if let Err(error) = self.take(&response, output) {
-                return Ended::Finally(error);
-            }
-            if response.created {
-                let again = if told.take().is_some() { " again" } else { "" };
-                let next = self.position.next();
-                note(&format!("watching{again} from revision {next}; Ctrl-C ends it"));
-                let newest = response.header.as_ref().map_or(0, |header| header.revision);
-                if next > newest + 1 {
-                    note(&format!(
-                        "the newest write has revision {newest}: those before {next} will not be shown"
-                    ));
-                }
-            }
-            response = match responses.message().await {
-                Ok(Some(response)) => response,
-                Ok(None) => return interrupted(&asked, &Status::unavailable("the stream has ended")),
-                Err(status) => return interrupted(&asked, &status),
-            };
-        }
-    }
-
-    /// Opens a stream, and waits for the first response: whether the watch was created.
-    async fn begin(
-        &self,
-        client: &mut WatchClient<ClientChannel>,
-    ) -> Result<(Streaming<pb::WatchResponse>, pb::WatchResponse), Status> {
-        let create = pb::WatchCreateRequest { start_revision: self.position.next(), ..self.create.clone() };
-        let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        // The request stays open, because some servers and proxies end a stream whose client has ended its own half.
-        let requests = futures::stream::iter([create]).chain(futures::stream::pending());
-        let mut request = Request::new(requests);
-        // A member without a leader gets no writes: it ends the stream, instead of being silent.
-        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        let mut responses = client.watch(request).await?.into_inner();
-        let first = responses.message().await?;
-        Ok((responses, first.ok_or_else(|| Status::unavailable("the stream has ended"))?))
-    }
-
-    /// Prints a response's events, and moves the position behind them.
-    ///
-    /// # Errors
-    /// Those that end the watch: it was cancelled, another cluster answers, or the output fails.
-    fn take(&mut self, response: &pb::WatchResponse, output: &mut Output) -> Result<(), CliError> {
-        let next = self.position.after(response)?;
-        for event in &response.events {
-            render::event(event, output)?;
-        }
-        self.position = next;
-        Ok(())
     }
 }
 

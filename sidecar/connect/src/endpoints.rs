@@ -10,6 +10,7 @@ use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::v1::admin_client::AdminClient;
+use outrigger_proto::v1::{StatusRequest, StatusResponse};
 use outrigger_server::config;
 use outrigger_server::net::admin_socket;
 use outrigger_server::net::tls::{PeerTls, TlsError};
@@ -250,6 +251,13 @@ impl Endpoints {
             }
         };
         Ok(Asked { client: AdminClient::new(channel), within: Within(self.timeout), endpoint })
+    }
+
+    /// Gets the status from the admin service.
+    pub async fn status(&self) -> Result<StatusResponse, ConnectError> {
+        let mut asked = self.admin().await?;
+        let answer = asked.within.answer(asked.client.status(StatusRequest {})).await;
+        Ok(answer.map_err(|status| asked.refused_read(&status))?.into_inner())
     }
 
     /// Connects to the admin port of one of several members; `within` is the time for each answer, in place of `--timeout`.

@@ -1,10 +1,10 @@
 //! Why a member cannot be reached or refuses, and what that means for another attempt.
 
-use std::io;
 use std::path::PathBuf;
 
 use outrigger_server::api::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 use outrigger_server::net::tls::TlsError;
+use outrigger_text::PathError;
 use outrigger_tls::PemError;
 use tonic::{Code, Status};
 
@@ -119,14 +119,8 @@ pub enum ConnectError {
     #[error("the member cancelled the watch: {reason}{hint}", reason = .0, hint = auth_hint(.0))]
     WatchCancelled(String),
     /// A file that is being sent cannot be read.
-    #[error("{path:?} could not be read")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    #[error(transparent)]
+    Unreadable(PathError),
 }
 
 impl ConnectError {

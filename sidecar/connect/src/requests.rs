@@ -8,7 +8,7 @@ use bytes::Bytes;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StageRequest, Staged};
-use outrigger_text::Progress;
+use outrigger_text::{PathError, Progress};
 use pb::lease_client::LeaseClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::client_port::ClientChannel;
-use crate::endpoints::Asked;
+use crate::endpoints::{Asked, Endpoints};
 use crate::error::ConnectError;
 
 /// A message's part of the file: the protocol allows 1 MiB.
@@ -35,6 +35,26 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
     Bytes::from_static(&[0])
 }
 
+/// Runs a command for the client port. If that denies a command without credentials, it is repeated on the admin socket, if one is in use.
+///
+/// The client port comes first, so that a command acts as the local user wherever that is enough.
+pub async fn or_socket<T, E>(
+    endpoints: &Endpoints,
+    is_denied: impl FnOnce(&E) -> bool,
+    note: impl FnOnce(&str),
+    mut command: impl AsyncFnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let denied = match command().await {
+        Err(error) if is_denied(&error) => error,
+        done => return done,
+    };
+    if !endpoints.turn_to_socket().await {
+        return Err(denied);
+    }
+    note("the client port denied this command: repeating it as administrator on the admin socket");
+    command().await
+}
+
 /// Renews a lease once.
 pub async fn first_answer(
     client: &mut LeaseClient<ClientChannel>,
@@ -51,7 +71,6 @@ pub async fn transmit(
     first: StageRequest,
     (mut file, from): (impl Read + Send + 'static, &Path),
 ) -> Result<Staged, ConnectError> {
-    let failed = |source| ConnectError::Unreadable { path: from.to_owned(), source };
     let (requests, taken) = mpsc::channel(2);
     let start = if first.migration.is_some() { Progress::always } else { Progress::start };
     let progress = Arc::new(start("Staging the snapshot"));
@@ -71,7 +90,11 @@ pub async fn transmit(
         Ok(())
     });
     let answer = asked.within.answer(asked.client.stage(ReceiverStream::new(taken))).await;
-    read.await.map_err(io::Error::from).flatten().map_err(failed)?;
+    read.await
+        .map_err(io::Error::from)
+        .flatten()
+        .map_err(PathError::of(from, "read"))
+        .map_err(ConnectError::Unreadable)?;
     let answer = answer.map_err(|status| asked.refused(&status))?.into_inner();
     Ok(answer.staged.unwrap_or_default())
 }

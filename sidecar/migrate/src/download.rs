@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
 use outrigger_server::lifecycle::draw;
-use outrigger_text::Progress;
+use outrigger_text::{PathError, Progress};
 use ring::digest;
 
 use super::store::Store;
@@ -26,7 +26,7 @@ pub(super) struct Download {
 
 impl Download {
     pub(super) async fn from(etcd: &Store, expected_bytes: u64, dir: &Path) -> Result<Self, MigrateError> {
-        let failed = |source| MigrateError::File { path: dir.to_owned(), done: "written", source };
+        let failed = PathError::of(dir, "written");
         let volume = rustix::fs::statvfs(dir).map_err(io::Error::from).map_err(failed)?;
         let (free, needed) =
             (volume.f_bavail.saturating_mul(volume.f_frsize), expected_bytes.saturating_mul(COPIES_AT_ONCE));
@@ -57,11 +57,7 @@ impl Download {
 
     /// Reads the file, but its end only after the approval.
     pub(super) fn reader(&self, approval: Receiver<()>) -> Result<impl Read + use<>, MigrateError> {
-        let file = File::open(self.path()).map_err(|source| MigrateError::File {
-            path: self.path(),
-            done: "read",
-            source,
-        })?;
+        let file = File::open(self.path()).map_err(PathError::of(&self.path(), "read"))?;
         Ok(Withheld { file: file.take(self.bytes.saturating_sub(1)), approval: Some(approval) })
     }
 

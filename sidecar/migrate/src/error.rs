@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use outrigger_connect::ConnectError;
 use outrigger_etcd_file::FileError;
 use outrigger_settings::migrate::NOT_CONFIRMED;
+use outrigger_text::PathError;
 
 /// Why a migration has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -165,16 +166,8 @@ pub enum MigrateError {
     #[error(transparent)]
     Snapshot(#[from] FileError),
     /// A file cannot be read or written.
-    #[error("{path:?} could not be {done}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What was attempted, as a past participle.
-        done: &'static str,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] PathError),
     /// The thread that reads a snapshot has failed.
     #[error("the runtime could not be started")]
     Runtime(#[source] io::Error),

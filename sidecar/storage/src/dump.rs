@@ -32,6 +32,30 @@ pub enum Item {
     Damage(DamageItem),
 }
 
+impl Item {
+    /// Whether the item passes its checksum, but this version cannot decode it.
+    #[must_use]
+    pub fn is_undecodable(&self) -> bool {
+        match self {
+            Self::Identity(_) | Self::Damage(_) => false,
+            Self::Segment(segment) => segment.other_version.is_some(),
+            Self::Frame(frame) => frame.records.error.is_some() && !frame.is_sealed_off,
+        }
+    }
+
+    /// Whether this is damage that no crash can cause.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        match self {
+            Self::Identity(_) | Self::Frame(_) => false,
+            Self::Segment(segment) => segment.is_damaged(),
+            Self::Damage(damage) => {
+                !damage.is_sealed_off && (damage.is_followed || damage.not_torn.is_some())
+            }
+        }
+    }
+}
+
 /// A segment's file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentItem {

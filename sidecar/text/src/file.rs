@@ -1,6 +1,24 @@
-//! Reads text in the encodings that kubectl accepts.
+//! The error for a local file, and text in the encodings that kubectl accepts.
 
 use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// A file or a directory cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[error("{path:?} could not be {done}")]
+pub struct PathError {
+    path: PathBuf,
+    done: &'static str,
+    /// The system's error.
+    pub source: io::Error,
+}
+
+impl PathError {
+    /// A function for `map_err`. `done` is what was attempted, as a past participle.
+    pub fn of(path: &Path, done: &'static str) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self { path: path.to_owned(), done, source }
+    }
+}
 
 /// Reads UTF-8 with or without a byte order mark, or UTF-16 with one, as Windows editors and PowerShell write it.
 ///

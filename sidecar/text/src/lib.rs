@@ -7,7 +7,7 @@ mod progress;
 mod table;
 mod throttle;
 
-pub use file::read_text;
+pub use file::{PathError, read_text};
 pub use number::{at_least, lease_hex};
 pub use password::read_password;
 pub use progress::Progress;

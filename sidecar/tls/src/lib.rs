@@ -19,6 +19,8 @@ mod material;
 mod pem;
 mod policies;
 mod protocols;
+#[cfg(feature = "issue")]
+mod standalone;
 mod trust;
 mod validity;
 mod verify;
@@ -40,4 +42,6 @@ pub use pem::{PemError, PemFile};
 pub use protocols::{Protocols, TlsVersion};
 /// The error type of rustls.
 pub use rustls::Error as TlsError;
+#[cfg(feature = "issue")]
+pub use standalone::{CertsError, create_certs};
 pub use validity::{Validity, ValidityError};

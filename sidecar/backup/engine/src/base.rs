@@ -6,10 +6,11 @@ use std::time::Duration;
 use outrigger_backup::archive::{Base, Point, Segment, base_folder, log_folder};
 use outrigger_backup::name::Mark;
 use outrigger_backup::{ConnectRetry, Store, StoreError, Stored};
+use outrigger_connect::Endpoints;
 use outrigger_shell::archive::base;
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connector, Content};
+use super::connection::Content;
 use super::error::RestoreError;
 use super::files::{Upload, file_error, is_encrypted, unusable};
 use super::members::Candidate;
@@ -90,7 +91,7 @@ impl Archive<'_> {
     /// Stores a member's state as a base of the newest chain.
     pub(super) async fn add_base(
         &self,
-        connector: &dyn Connector,
+        endpoints: &Endpoints,
         member: &Candidate,
         args: &SaveOptions<'_>,
         mark: Option<Mark<'_>>,
@@ -109,7 +110,7 @@ impl Archive<'_> {
         let file = work_file(args.work_dir, "base")?;
         // A restore by time takes the base as proof that there was no later commit, so the download must not count.
         let millis = now_millis();
-        member.receive(connector, Content::Base, true, &file.0).await?;
+        member.receive(endpoints, Content::Base, true, &file.0, args.reporter).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =
             summary.map_err(|error| unusable("the member's base", error))?;

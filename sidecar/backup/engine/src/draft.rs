@@ -7,6 +7,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use outrigger_text::PathError;
+
 use super::error::RestoreError;
 
 const SUFFIX: &str = ".part";
@@ -15,7 +17,7 @@ const SUFFIX: &str = ".part";
 ///
 /// If this is dropped before, the temporary file is removed. Its name is random, because another command may write the same target.
 #[derive(Debug)]
-pub struct Draft {
+pub(super) struct Draft {
     file: File,
     draft: PathBuf,
     target: PathBuf,
@@ -28,7 +30,7 @@ impl Draft {
     ///
     /// # Errors
     /// When the target is not a regular file, or the disk fails.
-    pub fn create(target: &Path) -> Result<Self, RestoreError> {
+    pub(super) fn create(target: &Path) -> Result<Self, RestoreError> {
         let target = &regular_file(target)?;
         let mut name = target.file_name().map(ToOwned::to_owned).unwrap_or_default();
         if name.is_empty() {
@@ -42,8 +44,7 @@ impl Draft {
         let draft = target.with_file_name(name);
         // It has every key: for its owner alone, from the beginning.
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&draft);
-        let file =
-            file.map_err(|source| RestoreError::File { path: draft.clone(), done: "created", source })?;
+        let file = file.map_err(PathError::of(&draft, "created"))?;
         // On a file system without locks, no draft counts as abandoned either.
         drop(file.try_lock());
         Ok(Self { file, draft, target: target.to_owned(), written: 0, finished: false })
@@ -53,7 +54,7 @@ impl Draft {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn write(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
+    pub(super) fn write(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
         self.append(chunk).map_err(|source| self.failed(source))
     }
 
@@ -67,7 +68,7 @@ impl Draft {
     ///
     /// # Errors
     /// When `write` or the disk fails.
-    pub fn fill<T>(
+    pub(super) fn fill<T>(
         &mut self,
         write: impl FnOnce(&mut File) -> std::io::Result<T>,
     ) -> Result<T, RestoreError> {
@@ -83,7 +84,7 @@ impl Draft {
 
     /// How much was written.
     #[must_use]
-    pub fn written(&self) -> u64 {
+    pub(super) fn written(&self) -> u64 {
         self.written
     }
 
@@ -91,7 +92,7 @@ impl Draft {
     ///
     /// # Errors
     /// When it is empty or does not have `total` bytes, or the disk fails.
-    pub fn finish(mut self, total: u64) -> Result<u64, RestoreError> {
+    pub(super) fn finish(mut self, total: u64) -> Result<u64, RestoreError> {
         if self.written != total || total == 0 {
             return Err(RestoreError::CutShort { path: self.target.clone(), got: self.written, total });
         }
@@ -105,7 +106,7 @@ impl Draft {
     }
 
     fn failed(&self, source: std::io::Error) -> RestoreError {
-        RestoreError::File { path: self.draft.clone(), done: "written", source }
+        PathError::of(&self.draft, "written")(source).into()
     }
 }
 

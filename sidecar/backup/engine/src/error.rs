@@ -1,13 +1,16 @@
 //! Why a backup or a restore failed.
 
-use std::error::Error;
+use std::io;
 use std::path::PathBuf;
-use std::{fmt, io};
 
 use outrigger_backup::StoreError;
 use outrigger_backup::encryption::KeyError;
 use outrigger_backup::name::NameError;
+use outrigger_connect::ConnectError;
 use outrigger_etcd_file::FileError;
+use outrigger_shell::recovery::RecoveryError;
+use outrigger_storage::identity::IdentityError;
+use outrigger_text::PathError;
 
 /// Why a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +40,7 @@ pub enum RestoreError {
         /// What is wrong with it.
         problem: String,
     },
-    /// An archive does not have what was asked for.
+    /// An archive, or a file to import, does not have what was asked for.
     #[error("{0}")]
     Incomplete(String),
     /// A backup was stored without the base that was asked for.
@@ -50,16 +53,8 @@ pub enum RestoreError {
         source: Box<Self>,
     },
     /// A local file cannot be read or written.
-    #[error("{path:?} could not be {done}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The operation, such as "read".
-        done: &'static str,
-        /// The system's error.
-        #[source]
-        source: io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] PathError),
     /// The stream of a snapshot ended too early.
     #[error("the snapshot ended after {got} of {total} bytes: nothing was kept at {path:?}; save it again")]
     CutShort {
@@ -67,6 +62,16 @@ pub enum RestoreError {
         path: PathBuf,
         /// Bytes that were received.
         got: u64,
+        /// Bytes that the member announced.
+        total: u64,
+    },
+    /// The member sent more of a snapshot than it announced.
+    #[error(
+        "the member sends more than the {total} bytes of the snapshot that it announced: nothing was kept at {path:?}"
+    )]
+    Overlong {
+        /// The file that was not written.
+        path: PathBuf,
         /// Bytes that the member announced.
         total: u64,
     },
@@ -87,7 +92,13 @@ pub enum RestoreError {
     Name(#[from] NameError),
     /// A request to a member failed.
     #[error(transparent)]
-    Member(MemberError),
+    Connect(#[from] ConnectError),
+    /// A data directory cannot be opened.
+    #[error(transparent)]
+    Directory(#[from] IdentityError),
+    /// A member's state cannot be read back from its data directory.
+    #[error("the member's state cannot be read back")]
+    Recovery(#[from] RecoveryError),
     /// No member could be asked for a snapshot.
     #[error("no member provided a snapshot: {}", problems.join("; "))]
     NoSnapshot {
@@ -119,6 +130,7 @@ impl RestoreError {
     #[must_use]
     pub const fn is_usage(&self) -> bool {
         matches!(self, Self::Usage(_) | Self::Plaintext(_) | Self::Name(_))
+            || matches!(self, Self::Connect(error) if error.is_usage())
     }
 
     /// Whether the same operation may succeed later without any change.
@@ -126,7 +138,7 @@ impl RestoreError {
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Store(error) => error.is_temporary(),
-            Self::Member(error) => error.kind == MemberErrorKind::Temporary,
+            Self::Connect(error) => error.is_temporary(),
             Self::NoBase { source, .. } => source.is_temporary(),
             Self::CutShort { .. } | Self::NoSnapshot { .. } | Self::Altered { .. } => true,
             Self::Usage(_)
@@ -134,50 +146,15 @@ impl RestoreError {
             | Self::Key { .. }
             | Self::Unusable { .. }
             | Self::Incomplete(_)
-            | Self::File { .. }
+            | Self::File(_)
+            | Self::Overlong { .. }
+            | Self::Directory(_)
+            | Self::Recovery(_)
             | Self::Output(_)
             | Self::Runtime(_)
             | Self::Snapshot(_)
             | Self::Name(_)
             | Self::OtherFile { .. } => false,
         }
-    }
-
-    pub(super) fn is_member(&self, kind: MemberErrorKind) -> bool {
-        matches!(self, Self::Member(error) if error.kind == kind)
-    }
-}
-
-/// The error of a [`Connection`](crate::Connection), with its own message and causes.
-#[derive(Debug)]
-pub struct MemberError {
-    /// Decides whether to retry, or to try another member.
-    pub kind: MemberErrorKind,
-    /// What the user reads.
-    pub error: Box<dyn Error + Send + Sync>,
-}
-
-/// The failures of a request that need different handling.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberErrorKind {
-    /// The client's own certificate cannot be used.
-    Certificate,
-    /// The member does not have the requested log entry.
-    OutOfRange,
-    /// A retry may succeed.
-    Temporary,
-    /// Any other failure.
-    Permanent,
-}
-
-impl fmt::Display for MemberError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.error, f)
-    }
-}
-
-impl Error for MemberError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.error.source()
     }
 }

@@ -14,7 +14,7 @@ use outrigger_core::types::ClusterId;
 use outrigger_etcd_file::{self as etcd_file, FileError};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::snapshot_store::{SnapshotStore, snapshot_dir};
-use outrigger_text::error_chain;
+use outrigger_text::{PathError, error_chain};
 use ring::digest::{self, Digest};
 use tempfile::TempDir;
 
@@ -31,7 +31,7 @@ pub(super) fn unusable(key: &str, problem: impl Display) -> RestoreError {
 }
 
 pub(super) fn file_error(path: &Path, done: &'static str) -> impl Fn(io::Error) -> RestoreError + Copy {
-    move |source| RestoreError::File { path: path.to_owned(), done, source }
+    move |source| PathError::of(path, done)(source).into()
 }
 
 pub(super) fn sha256(path: &Path) -> Result<Digest, RestoreError> {

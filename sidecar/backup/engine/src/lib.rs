@@ -1,7 +1,8 @@
-//! Backs up a cluster to an object store or a folder, archives its log, and restores both.
+//! Backs up a cluster to an object store or a folder, archives its log, and restores both. Also saves, exports and stages local
+//! snapshot files, and imports extracted keys.
 //!
-//! The caller opens the store, reaches the members through a [`Connector`], and shows what a [`Reporter`] receives. This crate prints
-//! nothing; only the archiver, which runs until it is stopped, writes log lines.
+//! The caller opens the store, passes the endpoints, and shows what a [`Reporter`] receives. Only the archiver, which runs
+//! until it is stopped, writes log lines.
 //!
 //! The operations return boxed futures, because a future is compiled in the crate that polls it unless its type is erased.
 
@@ -10,9 +11,11 @@ mod base;
 mod connection;
 mod draft;
 mod error;
+mod export;
 mod extract;
 mod fetch;
 mod files;
+mod import;
 mod listing;
 mod log;
 mod members;
@@ -25,6 +28,7 @@ mod reporter;
 mod restore;
 mod save;
 mod select;
+mod snapshot_file;
 mod stage;
 mod verify;
 
@@ -36,18 +40,22 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub use archiver::archive;
-pub use connection::{Connection, Connector, Content};
-pub use draft::Draft;
-pub use error::{MemberError, MemberErrorKind, RestoreError};
+pub use error::RestoreError;
+pub use export::{Exported, export};
 pub use extract::{Extracted, Summary, extract};
 pub use fetch::fetch;
 pub use files::Files;
+pub use import::{Counts, import};
 pub use log::{ChangeLog, Row};
-pub use options::{ArchiveOptions, LogFilter, OpenStore, RestorePoint, SaveOptions, Source, StageOptions};
+pub use options::{
+    ArchiveOptions, ExportOptions, ImportOptions, LogFilter, OpenStore, RestorePoint, SaveOptions, Source,
+    StageFileOptions, StageOptions,
+};
 pub use pauses::longest_pauses;
 pub use reporter::Reporter;
 pub use restore::Wanted;
 pub use save::save;
+pub use snapshot_file::{save_file, stage_file};
 pub use stage::stage;
 pub use verify::verify;
 

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use outrigger_backup::ConnectRetry;
+use outrigger_connect::{ConnectError, Endpoints};
 use outrigger_proto::v1::{Phase, Role, SnapshotRequest, StatusResponse};
 use outrigger_text::error_chain;
 
-use super::connection::{Connector, Content};
-use super::error::{MemberErrorKind, RestoreError};
+use super::connection::{Connection, Content};
+use super::error::RestoreError;
+use super::reporter::Reporter;
 
 /// The lag in entries up to which a follower is in step, as for the operator.
 const IN_STEP_ENTRIES: u64 = 1_024;
@@ -30,15 +32,16 @@ impl Candidate {
     /// Streams the member's state into a file.
     pub(super) async fn receive(
         &self,
-        connector: &dyn Connector,
+        endpoints: &Endpoints,
         content: Content,
         linearizable: bool,
         to: &Path,
+        reporter: &dyn Reporter,
     ) -> Result<(), RestoreError> {
         let size = u64::try_from(self.status.db_size_bytes).unwrap_or(0);
         let within = SNAPSHOT_TIMEOUT + Duration::from_secs(size / SLOW_BYTES_A_SECOND);
-        let mut connection = connector.connect(&self.address, Some(within)).await?;
-        connection.receive(content, SnapshotRequest { linearizable }, to).await
+        let mut connection = Connection::open(endpoints, &self.address, Some(within)).await?;
+        connection.receive(content, SnapshotRequest { linearizable }, to, reporter).await.map(drop)
     }
 }
 
@@ -47,21 +50,21 @@ impl Candidate {
 /// # Errors
 /// `NoSnapshot` if there is none until `--connect-retry` has passed.
 pub(super) async fn candidates(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     members: &[String],
     connect_retry: Duration,
 ) -> Result<Vec<Candidate>, RestoreError> {
-    ConnectRetry::within(connect_retry).run(|| ask_all(connector, members), RestoreError::is_temporary).await
+    ConnectRetry::within(connect_retry).run(|| ask_all(endpoints, members), RestoreError::is_temporary).await
 }
 
 pub(super) async fn ask_all(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     members: &[String],
 ) -> Result<Vec<Candidate>, RestoreError> {
     let mut problems = Vec::new();
     let mut answers = Vec::new();
     for (address, answer) in
-        members.iter().zip(join_all(members.iter().map(|address| status(connector, address))).await)
+        members.iter().zip(join_all(members.iter().map(|address| status(endpoints, address))).await)
     {
         match answer {
             Ok(status) if is_serving(&status) => answers.push(Candidate { address: address.clone(), status }),
@@ -69,7 +72,7 @@ pub(super) async fn ask_all(
                 problems.push(format!("{address} is not serving: {}{}", status.waiting_for, status.fault))
             }
             // The certificate is the same for every member.
-            Err(error) if error.is_member(MemberErrorKind::Certificate) => return Err(error),
+            Err(error @ RestoreError::Connect(ConnectError::Certificates { .. })) => return Err(error),
             Err(error) => problems.push(error_chain(&error)),
         }
     }
@@ -77,8 +80,8 @@ pub(super) async fn ask_all(
     if answers.is_empty() { Err(RestoreError::NoSnapshot { problems }) } else { Ok(answers) }
 }
 
-async fn status(connector: &dyn Connector, address: &str) -> Result<StatusResponse, RestoreError> {
-    let mut connection = connector.connect(address, None).await?;
+async fn status(endpoints: &Endpoints, address: &str) -> Result<StatusResponse, RestoreError> {
+    let mut connection = Connection::open(endpoints, address, None).await?;
     connection.status().await
 }
 

@@ -8,6 +8,7 @@ use outrigger_backup::archive::Target;
 use outrigger_backup::encryption::Recipients;
 use outrigger_backup::name::Home;
 use outrigger_backup::retention::Keep;
+use outrigger_shell::offline::Assumption;
 
 use super::error::RestoreError;
 use super::reporter::Reporter;
@@ -144,6 +145,45 @@ pub struct StageOptions<'a> {
     pub work_dir: &'a Path,
     /// How long to retry after temporary errors of the member.
     pub connect_retry: Duration,
+}
+
+/// Whose data is exported, and what to do about damaged values.
+#[derive(Clone, Copy, Debug)]
+pub struct ExportOptions<'a> {
+    /// The data directory of a stopped member.
+    pub dir: &'a Path,
+    /// The file to write.
+    pub path: &'a Path,
+    /// Whether keys with damaged values are left out instead of failing the export.
+    pub skip_damaged: bool,
+    /// The results of transactions that compare the order of a damaged value.
+    pub assume: &'a [Assumption],
+    /// Shows the progress.
+    pub reporter: &'a dyn Reporter,
+}
+
+/// A local snapshot file that is staged.
+#[derive(Clone, Copy, Debug)]
+pub struct StageFileOptions<'a> {
+    /// The file, or `-` for standard input.
+    pub file: &'a Path,
+    /// The length of standard input.
+    pub bytes: Option<u64>,
+    /// Its SHA-256.
+    pub sha256: Option<&'a str>,
+    /// The file's source in the member's status; the default is its name.
+    pub source: Option<&'a str>,
+}
+
+/// Which keys are written into a running cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct ImportOptions<'a> {
+    /// The output of `backup extract`, or `-` for standard input.
+    pub file: &'a Path,
+    /// Whether keys that exist are replaced.
+    pub overwrite: bool,
+    /// Is told of each key that is skipped.
+    pub reporter: &'a dyn Reporter,
 }
 
 /// Selects changes in an archive. All bounds are inclusive, and times are Unix milliseconds.

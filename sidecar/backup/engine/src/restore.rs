@@ -107,7 +107,7 @@ impl Wanted<'_> {
             draft = Draft::create(self.to)?;
             draft.fill(|file| io::copy(&mut plaintext, file)).map_err(|error| {
                 let is_ciphertext =
-                    matches!(&error, RestoreError::File { source, .. } if source.raw_os_error().is_none());
+                    matches!(&error, RestoreError::File(error) if error.source.raw_os_error().is_none());
                 if is_ciphertext { unusable(key, "it is damaged: it does not decrypt") } else { error }
             })?;
             sum = sha256(draft.path())?;

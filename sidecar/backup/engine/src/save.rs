@@ -8,12 +8,13 @@ use outrigger_backup::name::{self, Checksum, Mark};
 use outrigger_backup::plan::predict;
 use outrigger_backup::record::Position;
 use outrigger_backup::succession::Writer;
+use outrigger_connect::Endpoints;
 use outrigger_etcd_file::{self as etcd_file, Found};
 use outrigger_settings::job::Saved;
 use outrigger_text::error_chain;
 
 use super::base::Archive;
-use super::connection::{Connector, Content};
+use super::connection::Content;
 use super::error::RestoreError;
 use super::files::Upload;
 use super::members::{self, Candidate};
@@ -22,11 +23,11 @@ use super::prune::prune;
 use super::{Pending, hex, now_millis, record, rfc3339, work_file};
 
 /// Stores a snapshot of a running cluster, and prunes older files.
-pub fn save<'a>(connector: &'a dyn Connector, args: &'a SaveOptions<'a>) -> Pending<'a, Saved> {
-    Box::pin(work(connector, args))
+pub fn save<'a>(endpoints: &'a Endpoints, args: &'a SaveOptions<'a>) -> Pending<'a, Saved> {
+    Box::pin(work(endpoints, args))
 }
 
-async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved, RestoreError> {
+async fn work(endpoints: &Endpoints, args: &SaveOptions<'_>) -> Result<Saved, RestoreError> {
     let &SaveOptions { store, home, attempt, site, recipients, .. } = args;
     // Whatever is wrong with the names is said before anything is copied.
     let mark = |is_confirmed| site.map(|site| Mark { site, is_confirmed });
@@ -40,7 +41,7 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     // This comes first, so that the snapshot is later than every listed file. Also, a store that refuses an upload may not say why.
     let mut catalog = Catalog::read(store, home.path()).await?;
     let taken = now_millis() / 1000;
-    let (member, found) = take(connector, args, &file.0).await?;
+    let (member, found) = take(endpoints, args, &file.0).await?;
     let (cluster_id, confirmed_index) = (member.status.cluster_id, found.index.filter(|_| !args.stale));
     let writer = record::writer(&member.status, site, args.kubernetes_id);
     let writer = Writer { takes_over: args.take_over, confirmed_index, ..writer };
@@ -66,7 +67,7 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
     };
     let mut warnings = Vec::from_iter(writer.warning(&catalog, args.restored).into_iter().chain(plaintext));
     let base = if args.base {
-        Some(archive.add_base(connector, &member, args, mark(is_confirmed)).await)
+        Some(archive.add_base(endpoints, &member, args, mark(is_confirmed)).await)
     } else {
         None
     };
@@ -97,21 +98,21 @@ async fn work(connector: &dyn Connector, args: &SaveOptions<'_>) -> Result<Saved
 
 /// Takes a snapshot of the best member that gives one, and decodes it.
 async fn take(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     args: &SaveOptions<'_>,
     to: &Path,
 ) -> Result<(Candidate, Found), RestoreError> {
     let mut problems = Vec::new();
-    for member in members::candidates(connector, args.members, args.connect_retry).await? {
+    for member in members::candidates(endpoints, args.members, args.connect_retry).await? {
         let taken = async {
-            member.receive(connector, Content::Snapshot, !args.stale, to).await?;
+            member.receive(endpoints, Content::Snapshot, !args.stale, to, args.reporter).await?;
             Ok::<_, RestoreError>(etcd_file::read(to)?)
         };
         match taken.await {
             Ok(found) if found.cluster == Some(member.status.cluster_id) => return Ok((member, found)),
             Ok(_) => problems.push(format!("{} has joined another cluster meanwhile", member.address)),
             // This machine's own disk fails for every member.
-            Err(error @ RestoreError::File { .. }) => return Err(error),
+            Err(error @ RestoreError::File(_)) => return Err(error),
             Err(error) => problems.push(error_chain(&error)),
         }
     }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use outrigger_backup::plan::{Origin, superseding};
 use outrigger_backup::{ConnectRetry, Store, name};
+use outrigger_connect::Endpoints;
 use outrigger_proto::ancestry::{cluster_id, file_id};
 use outrigger_proto::v1::{StageRequest, Staged};
 use outrigger_settings::job::Saved;
 
-use super::connection::Connector;
+use super::connection::Connection;
 use super::error::RestoreError;
 use super::files::Files;
 use super::options::{Source, StageOptions};
@@ -27,15 +28,15 @@ const PROBE: &str = "no-such-backup";
 
 /// Uploads a backup, or a point of the archive, to a member with an empty disk. Returns `None` if `allow_none` accepts an empty folder.
 pub fn stage<'a>(
-    connector: &'a dyn Connector,
+    endpoints: &'a Endpoints,
     files: &'a Files,
     args: StageOptions<'a>,
 ) -> Pending<'a, Option<Saved>> {
-    Box::pin(work(connector, files, args))
+    Box::pin(work(endpoints, files, args))
 }
 
 async fn work(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     files: &Files,
     args: StageOptions<'_>,
 ) -> Result<Option<Saved>, RestoreError> {
@@ -73,7 +74,7 @@ async fn work(
         ..StageRequest::default()
     };
     let sent = ConnectRetry::within(args.connect_retry)
-        .run(|| send(connector, args.member, first.clone(), &file.0), RestoreError::is_temporary);
+        .run(|| send(endpoints, args.member, first.clone(), &file.0), RestoreError::is_temporary);
     let Staged { source, bytes, keys, revision, .. } = sent.await?;
     Ok(Some(Saved { revision, keys, bytes, source: Some(source), ..restored.report() }))
 }
@@ -116,10 +117,10 @@ async fn confirm_none(
 }
 
 async fn send(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     member: &str,
     first: StageRequest,
     from: &Path,
 ) -> Result<Staged, RestoreError> {
-    connector.connect(member, Some(STAGE_TIMEOUT)).await?.stage(first, from).await
+    Connection::open(endpoints, member, Some(STAGE_TIMEOUT)).await?.stage(first, from).await
 }

@@ -13,10 +13,10 @@ use outrigger_restore::{Files, longest_pauses, rfc3339};
 use serde_json::json;
 
 use super::store::open_with;
-use super::terminal::Terminal;
 use crate::args::backup::ListArgs;
 use crate::error::CliError;
 use crate::output::{Format, Output, note};
+use crate::terminal::Terminal;
 
 pub(super) async fn list(args: &ListArgs, output: &mut Output) -> Result<(), CliError> {
     let (store, prefix) = open_with(&args.store, Duration::ZERO)?;

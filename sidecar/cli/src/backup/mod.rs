@@ -1,6 +1,5 @@
 //! `outrigger backup`: passes the arguments to `outrigger_restore`, and prints the results.
 
-mod connection;
 mod extract;
 mod list;
 mod log;
@@ -8,7 +7,6 @@ mod report;
 mod restore;
 mod save;
 mod store;
-mod terminal;
 
 use super::args::backup::BackupVerb;
 use super::connect::Endpoints;

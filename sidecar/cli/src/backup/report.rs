@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use outrigger_settings::job;
-use outrigger_text::error_chain;
+use outrigger_text::{PathError, error_chain};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -22,9 +22,7 @@ pub(super) struct Report(Option<(PathBuf, File)>);
 impl Report {
     pub(super) fn open(args: &ReportArgs) -> Result<Self, CliError> {
         let open = |path: &PathBuf| {
-            let file = File::create(path);
-            let file =
-                file.map_err(|source| CliError::File { path: path.clone(), done: "written", source })?;
+            let file = File::create(path).map_err(PathError::of(path, "written"))?;
             Ok::<_, CliError>((path.clone(), file))
         };
         Ok(Self(args.file.as_ref().map(open).transpose()?))
@@ -39,7 +37,7 @@ impl Report {
         };
         let written = file.write_all(text.as_bytes());
         let done = done?;
-        written.map_err(|source| CliError::File { path, done: "written", source })?;
+        written.map_err(PathError::of(&path, "written"))?;
         Ok(done)
     }
 }

@@ -7,7 +7,6 @@ use outrigger_restore::{Source, StageOptions, Wanted};
 use outrigger_settings::job::{self, Saved};
 use serde::Serialize;
 
-use super::connection::Members;
 use super::report::Report;
 use super::store::{self, JOB_CONNECT_RETRY};
 use crate::args::backup::{FetchArgs, StageArgs, VerifyArgs};
@@ -83,7 +82,7 @@ pub(super) async fn stage(
             work_dir: &args.work_dir,
             connect_retry: store::connect_retry(&args.store, JOB_CONNECT_RETRY)?,
         };
-        Ok::<_, CliError>(match outrigger_restore::stage(&Members(endpoints), &files, options).await? {
+        Ok::<_, CliError>(match outrigger_restore::stage(endpoints, &files, options).await? {
             Some(saved) => job::Report::Saved(Box::new(saved)),
             None => job::Report::NoBackup { folder: folder.to_owned() },
         })

@@ -7,19 +7,18 @@ use outrigger_backup::retention::Keep;
 use outrigger_restore::{ArchiveOptions, Reporter as _, SaveOptions};
 use outrigger_server::config::LogFormat;
 use outrigger_server::process::stop_signal::told_to_stop;
+use outrigger_server::process::telemetry;
 use outrigger_settings::job::Saved;
 
-use super::connection::Members;
 use super::report::Report;
 use super::store::{self, JOB_CONNECT_RETRY};
-use super::terminal::Terminal;
 use crate::args::archive::ArchiveArgs;
 use crate::args::backup::SaveArgs;
 use crate::args::store::EncryptArgs;
 use crate::connect::{self, Endpoints};
 use crate::error::CliError;
 use crate::output::{Format, Output};
-use crate::telemetry;
+use crate::terminal::Terminal;
 
 /// After this time the archiver turns to another member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +78,7 @@ async fn work(endpoints: &Endpoints, args: &SaveArgs) -> Result<Saved, CliError>
         window_days: args.window_days,
         reporter: &Terminal,
     };
-    let saved = outrigger_restore::save(&Members(endpoints), &options).await?;
+    let saved = outrigger_restore::save(endpoints, &options).await?;
     Ok(saved)
 }
 
@@ -107,7 +106,7 @@ pub(super) async fn archive(endpoints: &Endpoints, args: &ArchiveArgs) -> Result
     let stop = async {
         told_to_stop(false).await.ok();
     };
-    outrigger_restore::archive(&Members(&endpoints), options, Box::pin(stop)).await?;
+    outrigger_restore::archive(&endpoints, options, Box::pin(stop)).await?;
     Ok(())
 }
 

@@ -10,12 +10,12 @@ use outrigger_backup::name::Home;
 use outrigger_backup::{Cloud, ConnectRetry, Credentials, Provider, Proxies, S3, Store, StoreConfig};
 use outrigger_restore::{Files, OpenStore, RestoreError};
 use outrigger_settings::parse;
-use outrigger_text::{error_chain, read_text};
+use outrigger_text::{PathError, error_chain, read_text};
 
-use super::terminal::Terminal;
 use crate::args::archive::SourceArgs;
 use crate::args::store::{EncryptArgs, IdentityArgs, StoreArgs};
 use crate::error::CliError;
+use crate::terminal::Terminal;
 
 /// How long the commands that Jobs run retry a connection by default.
 pub(super) const JOB_CONNECT_RETRY: Duration = Duration::from_secs(45);
@@ -183,12 +183,8 @@ fn identities(path: &Path) -> Result<Identities, CliError> {
     } else {
         File::open(path).and_then(|file| read_text(file.take(MAX_IDENTITY_BYTES)))
     };
-    Identities::parse(&text.map_err(|source| CliError::File {
-        path: path.to_owned(),
-        done: "read",
-        source,
-    })?)
-    .map_err(|error| CliError::Usage(error.to_string()))
+    Identities::parse(&text.map_err(PathError::of(path, "read"))?)
+        .map_err(|error| CliError::Usage(error.to_string()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The command against a served port, which goes and comes back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Parser as _;
 use outrigger_connect::ConnectError;

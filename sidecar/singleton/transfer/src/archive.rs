@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{Entry, Loaded, ROOT};
+use outrigger_text::PathError;
 use tempfile::TempDir;
 
 use super::pax;
@@ -22,12 +23,7 @@ pub(super) fn work_directory() -> Result<Scratch, TransferError> {
         .and_then(|data| Some(PathBuf::from(data).parent()?.to_owned()));
     let volume = std::env::var_os("OUTRIGGER_WORK_DIR").map(PathBuf::from).or(beside_data);
     let parent = volume.filter(|_| std::env::var_os("TMPDIR").is_none()).unwrap_or_else(std::env::temp_dir);
-    let failed = |source| TransferError::File {
-        path: parent.clone(),
-        done: "used for temporary files; set TMPDIR",
-        source,
-    };
-    Scratch::create(&parent).map_err(failed)
+    Ok(Scratch::create(&parent).map_err(PathError::of(&parent, "used for temporary files; set TMPDIR"))?)
 }
 
 /// A temporary directory. A command that is killed leaves it behind, so the next one removes those that nobody has locked.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use outrigger_capture::sqlite::Damage;
 use outrigger_connect::ConnectError;
 use outrigger_replicator::{Failure, FilesError};
+use outrigger_text::PathError;
 
 /// Why an import or an export has failed.
 #[derive(Debug, thiserror::Error)]
@@ -76,16 +77,8 @@ pub enum TransferError {
     #[error("--rev {0} is in the future: `outrigger files status` shows the last change")]
     FutureRevision(i64),
     /// A file cannot be read or written.
-    #[error("{path:?} could not be {done}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What was attempted, as a past participle.
-        done: &'static str,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] PathError),
     /// The archive cannot be written to standard output.
     #[error("the output could not be written")]
     Output(#[source] io::Error),

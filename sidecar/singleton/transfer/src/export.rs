@@ -7,6 +7,7 @@ use std::path::Path;
 use outrigger_connect::{ConnectError, Endpoints};
 use outrigger_files::{Head, Keys};
 use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Store, give_up_after};
+use outrigger_text::PathError;
 
 use super::archive::{self, Scratch};
 use super::members::Members;
@@ -26,7 +27,6 @@ pub struct Export<'a> {
 impl<'a> Export<'a> {
     /// `to` is a new or empty directory, or `-` for a tar archive on standard output.
     pub fn new(election: &'a str, to: &'a Path) -> Result<Self, TransferError> {
-        let unwritable = |source| TransferError::File { path: to.to_owned(), done: "created", source };
         let draft = if to.as_os_str() == "-" {
             archive::refuse_terminal(
                 &std::io::stdout(),
@@ -34,7 +34,7 @@ impl<'a> Export<'a> {
             )?;
             archive::work_directory()?
         } else {
-            Scratch::create(parent_of_new(to)?).map_err(unwritable)?
+            Scratch::create(parent_of_new(to)?).map_err(PathError::of(to, "created"))?
         };
         Ok(Self { election, to, draft })
     }
@@ -61,11 +61,7 @@ impl<'a> Export<'a> {
             let moved = synced
                 .and_then(|()| fs::set_permissions(draft.path(), mode))
                 .and_then(|()| fs::rename(draft.path(), to));
-            moved.map_err(|source| TransferError::File {
-                path: to.to_owned(),
-                done: "replaced; name a new directory within it",
-                source,
-            })?;
+            moved.map_err(PathError::of(to, "replaced; name a new directory within it"))?;
             draft.directory.disable_cleanup(true);
         }
         Ok(head)

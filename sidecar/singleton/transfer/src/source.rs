@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use outrigger_capture::{Capture, CaptureError, sqlite};
 use outrigger_files::Entry;
 use outrigger_settings::files::Ignore;
+use outrigger_text::PathError;
 
 use super::archive;
 use super::unpack::{self, Access, Listing};
@@ -124,9 +125,5 @@ fn unpack(source: &Path, to: &Path) -> Result<Listing, TransferError> {
     } else {
         fs::create_dir(to).and_then(|()| unpack::unpack(File::open(source)?, to))
     };
-    unpacked.map_err(|error| TransferError::File {
-        path: source.to_owned(),
-        done: "read as a directory or a tar archive",
-        source: error,
-    })
+    Ok(unpacked.map_err(PathError::of(source, "read as a directory or a tar archive"))?)
 }

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::succession::Writer;
+use outrigger_connect::ConnectError;
 use outrigger_proto::v1::ReadLogRequest;
 use outrigger_text::error_chain;
 use tokio::time::{Instant, sleep, sleep_until};
+use tonic::Code;
 
 use super::progress::Part;
 use super::{Archiver, RETRY, TICK};
 use crate::base::Archive;
-use crate::error::{MemberErrorKind, RestoreError};
+use crate::connection::Connection;
+use crate::error::RestoreError;
 use crate::files::file_error;
 use crate::members::{self, Candidate};
 use crate::{now_millis, record};
@@ -36,7 +39,7 @@ impl Archiver<'_> {
                     refusals =
                         if is_refused && before == self.progress.borrow().cursor() { refusals + 1 } else { 0 }
                 }
-                Err(error @ (RestoreError::File { .. } | RestoreError::Plaintext(_))) => return Err(error),
+                Err(error @ (RestoreError::File(_) | RestoreError::Plaintext(_))) => return Err(error),
                 Err(RestoreError::NoSnapshot { problems }) => {
                     self.set_problem(Part::Reading, Some(problems.join("; ")))
                 }
@@ -49,7 +52,7 @@ impl Archiver<'_> {
     /// Follows each member in turn for as long as it works. Returns whether one lacks the next entry.
     async fn round(&self, mut skips_gap: bool) -> Result<bool, RestoreError> {
         let mut is_refused = false;
-        for member in members::ask_all(self.connector, &self.members).await? {
+        for member in members::ask_all(self.endpoints, &self.members).await? {
             let cluster = member.status.cluster_id;
             // Before a gap too: another archiver may have uploaded what this one missed.
             if skips_gap || !self.progress.borrow().follows(cluster) {
@@ -59,9 +62,12 @@ impl Archiver<'_> {
             }
             match self.read_from(&member, std::mem::take(&mut skips_gap)).await {
                 Ok(()) => {}
-                Err(error @ RestoreError::File { .. }) => return Err(error),
+                Err(error @ RestoreError::File(_)) => return Err(error),
                 Err(error) => {
-                    is_refused |= error.is_member(MemberErrorKind::OutOfRange);
+                    is_refused |= matches!(
+                        error,
+                        RestoreError::Connect(ConnectError::Refused { code: Code::OutOfRange, .. })
+                    );
                     self.set_problem(Part::Reading, Some(error_chain(&error)));
                 }
             }
@@ -84,7 +90,8 @@ impl Archiver<'_> {
             return Err(RestoreError::Plaintext(catalog.folder));
         }
         let end = async {
-            let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
+            let mut connection =
+                Connection::open(self.endpoints, &member.address, Some(READ_TIMEOUT)).await?;
             connection.read_log(ReadLogRequest { cluster_id, ..<_>::default() }).await
         };
         // The next read reports any error.
@@ -116,7 +123,7 @@ impl Archiver<'_> {
 
     async fn read_from(&self, member: &Candidate, mut skips_gap: bool) -> Result<(), RestoreError> {
         let cluster_id = member.status.cluster_id;
-        let mut connection = self.connector.connect(&member.address, Some(READ_TIMEOUT)).await?;
+        let mut connection = Connection::open(self.endpoints, &member.address, Some(READ_TIMEOUT)).await?;
         self.progress.borrow_mut().change_member();
         let mut is_behind = false;
         while self.progress.borrow().follows(cluster_id) {

@@ -19,13 +19,14 @@ use std::time::Duration;
 use futures::future::{LocalBoxFuture, join_all};
 use outrigger_backup::name::Home;
 use outrigger_backup::{Store, StoreError};
+use outrigger_connect::Endpoints;
 use outrigger_text::error_chain;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::encoder::Encoder;
 use self::progress::{Part, Progress};
 use self::spool::Spool;
-use super::connection::Connector;
+use super::connection::Connection;
 use super::error::RestoreError;
 use super::files::file_error;
 use super::options::{ArchiveOptions, OpenStore};
@@ -43,7 +44,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Archiver<'a> {
-    connector: &'a dyn Connector,
+    endpoints: &'a Endpoints,
     members: Vec<String>,
     opener: &'a dyn OpenStore,
     store: RefCell<Rc<Store>>,
@@ -60,15 +61,15 @@ struct Archiver<'a> {
 
 /// Uploads the committed log until `stop` resolves, and then what is left of it.
 pub fn archive<'a>(
-    connector: &'a dyn Connector,
+    endpoints: &'a Endpoints,
     options: ArchiveOptions<'a>,
     stop: LocalBoxFuture<'a, ()>,
 ) -> Pending<'a, ()> {
-    Box::pin(run(connector, options, stop))
+    Box::pin(run(endpoints, options, stop))
 }
 
 async fn run(
-    connector: &dyn Connector,
+    endpoints: &Endpoints,
     options: ArchiveOptions<'_>,
     stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), RestoreError> {
@@ -77,7 +78,7 @@ async fn run(
     let spool = Spool::create(work_dir).map_err(file_error(work_dir, "written"))?;
     let progress = Progress::new(now_millis(), recipients.fingerprint().map(str::to_owned));
     let archiver = Archiver {
-        connector,
+        endpoints,
         members,
         opener: store,
         store: RefCell::new(Rc::new(store.open()?)),
@@ -184,7 +185,7 @@ impl Archiver<'_> {
             while status().cluster_id == 0 {
                 sleep(TICK).await;
             }
-            if let Ok(mut connection) = self.connector.connect(member, None).await {
+            if let Ok(mut connection) = Connection::open(self.endpoints, member, None).await {
                 while connection.report_archive(status()).await.is_ok() {
                     sleep(REPORT_INTERVAL).await;
                 }

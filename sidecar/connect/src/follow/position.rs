@@ -1,9 +1,9 @@
 //! From which revision a watch is resumed, so that no event is missed and none is printed twice.
 
-use outrigger_connect::ConnectError;
 use outrigger_proto::etcdserverpb::WatchResponse;
 
-use crate::error::CliError;
+use super::error::FollowError;
+use crate::error::ConnectError;
 
 /// Where a watch stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,17 +33,21 @@ impl Position {
     ///
     /// # Errors
     /// `Compacted`, `WatchCancelled` or `OtherCluster` if the watch cannot go on.
-    pub(super) fn after(self, response: &WatchResponse) -> Result<Self, CliError> {
+    pub(super) fn after(self, response: &WatchResponse) -> Result<Self, FollowError> {
         if response.compact_revision > 0 {
-            return Err(CliError::Compacted { asked: self.next, oldest: response.compact_revision });
+            return Err(FollowError::Compacted { asked: self.next, oldest: response.compact_revision });
         }
         if response.canceled {
-            return Err(CliError::Connect(ConnectError::WatchCancelled(response.cancel_reason.clone())));
+            return Err(FollowError::Connect(ConnectError::WatchCancelled(response.cancel_reason.clone())));
         }
         let header = response.header.unwrap_or_default();
         let cluster = self.cluster.unwrap_or(header.cluster_id);
         if cluster != header.cluster_id {
-            return Err(CliError::OtherCluster { first: cluster, now: header.cluster_id, next: self.next });
+            return Err(FollowError::OtherCluster {
+                first: cluster,
+                now: header.cluster_id,
+                next: self.next,
+            });
         }
         let last = response.events.last().and_then(|event| event.kv.as_ref());
         let next = match last {

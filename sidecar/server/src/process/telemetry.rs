@@ -1,11 +1,12 @@
 //! Logging: where lines go and what they look like.
 
-use outrigger_server::config::LogFormat;
 use tracing_subscriber::EnvFilter;
+
+use crate::config::LogFormat;
 
 /// Logging could not be set up.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TelemetryError {
+pub enum TelemetryError {
     /// The directives do not parse; normally the configuration's checks reject them first.
     #[error("the log level {directives:?} does not parse: write error, warn, info, debug or trace")]
     Directives {
@@ -35,7 +36,7 @@ fn own_lines(directives: &str) -> String {
 ///
 /// # Errors
 /// When the directives do not parse, or logging was set up before.
-pub(super) fn init(directives: &str, format: LogFormat) -> Result<(), TelemetryError> {
+pub fn init(directives: &str, format: LogFormat) -> Result<(), TelemetryError> {
     let filter = EnvFilter::try_new(own_lines(directives))
         .map_err(|source| TelemetryError::Directives { directives: directives.to_owned(), source })?;
     // A line that cannot be written is dropped silently: reporting it would panic if standard error is a file on a full
@@ -65,7 +66,6 @@ mod tests {
     use outrigger_etcd_file::{self as etcd_file, Origin};
 
     use super::*;
-    use crate::output::tests::Captured;
 
     #[test]
     fn directives_select_the_lines_of_other_crates_by_the_servers_name() {
@@ -79,15 +79,15 @@ mod tests {
             ("off,outrigger_sidecar::etcd_file=info", true),
             ("info,outrigger_sidecar::etcd_file=off", false),
         ] {
-            let captured = Captured::default();
-            let writer = captured.clone();
+            let log = tempfile::NamedTempFile::new().unwrap();
             let lines = tracing_subscriber::fmt()
                 .with_env_filter(EnvFilter::new(own_lines(directives)))
                 .with_ansi(false)
-                .with_writer(move || writer.clone());
+                .with_writer(log.reopen().unwrap());
             tracing::subscriber::with_default(lines.finish(), || etcd_file::tell_of(&found, &state, "a.db"));
-            let has_line = captured.text().contains("outrigger_sidecar::etcd_file: a snapshot was read");
-            assert_eq!(has_line, is_logged, "{directives}: {}", captured.text());
+            let text = fs::read_to_string(log.path()).unwrap();
+            let has_line = text.contains("outrigger_sidecar::etcd_file: a snapshot was read");
+            assert_eq!(has_line, is_logged, "{directives}: {text}");
         }
     }
 

@@ -13,15 +13,17 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use outrigger_server::config::RunArgs;
 use outrigger_settings::flags::CONFIG_VARIABLE;
 
+use crate::config::RunArgs;
+
+/// The name that `--log-level` directives use for this module.
 const LOG_TARGET: &str = "outrigger_sidecar::cli::allocator";
 /// How many milliseconds mimalloc keeps freed memory.
 const DELAY_VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
 
 /// Replaces this process, unless the delay is set already. If that fails, the member runs with the default delay.
-pub(crate) fn return_memory_at_once(args: &RunArgs) {
+pub fn return_memory_at_once(args: &RunArgs) {
     if env::var_os(DELAY_VARIABLE).is_none() {
         let Err(error) = execute_without_delay(args);
         tracing::warn!(
