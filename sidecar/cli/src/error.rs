@@ -12,7 +12,7 @@ use outrigger_migrate::MigrateError;
 use outrigger_replicator::FilesError;
 use outrigger_restore::RestoreError;
 use outrigger_server::config::ConfigErrors;
-use outrigger_server::process::telemetry::TelemetryError;
+use outrigger_server::wiring::telemetry::TelemetryError;
 use outrigger_storage::identity::IdentityError;
 use outrigger_text::PathError;
 use outrigger_tls::CertsError;
@@ -36,7 +36,7 @@ pub(super) enum CliError {
     Connect(#[from] ConnectError),
     /// A watch, a lease, a scrub or a skip has ended.
     #[error(transparent)]
-    Follow(FollowError),
+    Follow(#[from] FollowError),
     /// The certificates of a standalone cluster cannot be created.
     #[error(transparent)]
     Certs(#[from] CertsError),
@@ -74,7 +74,7 @@ pub(super) enum CliError {
     Files(FilesError),
     /// They cannot be imported or exported.
     #[error(transparent)]
-    Transfer(TransferError),
+    Transfer(#[from] TransferError),
     /// `lost confirm` left values or an entry undecided; the text says why.
     #[error("the loss is not decided yet: {0}")]
     LossUndecided(String),
@@ -113,44 +113,10 @@ pub(super) enum CliError {
     Name(#[from] NameError),
     /// A backup, a restore or a local snapshot file failed.
     #[error(transparent)]
-    Restore(RestoreError),
+    Restore(#[from] RestoreError),
     /// A data directory cannot be read.
     #[error("the data directory cannot be read: check that it exists and may be read")]
     Disk(#[source] outrigger_storage::fs::IoFailure),
-}
-
-/// A broken connection is diagnosed, and a closed pipe is no failure, as for every other command.
-impl From<TransferError> for CliError {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
-    fn from(error: TransferError) -> Self {
-        match error {
-            TransferError::Connect(error) => Self::Connect(error),
-            TransferError::Output(error) => Self::Output(error),
-            other => Self::Transfer(other),
-        }
-    }
-}
-
-impl From<RestoreError> for CliError {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
-    fn from(error: RestoreError) -> Self {
-        match error {
-            RestoreError::Connect(error) => Self::Connect(error),
-            RestoreError::Output(error) => Self::Output(error),
-            other => Self::Restore(other),
-        }
-    }
-}
-
-impl From<FollowError> for CliError {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the exceptions are few")]
-    fn from(error: FollowError) -> Self {
-        match error {
-            FollowError::Connect(error) => Self::Connect(error),
-            FollowError::Output(error) => Self::Output(error),
-            other => Self::Follow(other),
-        }
-    }
 }
 
 impl CliError {
@@ -159,7 +125,7 @@ impl CliError {
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) | Self::Config(_) | Self::Name(_) | Self::Certs(CertsError::Usage(_)) => 2,
-            Self::Connect(error) if error.is_usage() => 2,
+            _ if self.is_connect(ConnectError::is_usage) => 2,
             Self::Elect(error) if error.is_usage() => 2,
             Self::Migrate(error) if error.is_usage() => 2,
             Self::Transfer(error) if error.is_usage() => 2,
@@ -174,13 +140,29 @@ impl CliError {
         match self {
             Self::Store(error) => error.is_temporary(),
             Self::Restore(error) => error.is_temporary(),
-            Self::Connect(error) => error.is_temporary(),
-            _ => false,
+            _ => self.is_connect(ConnectError::is_temporary),
         }
     }
 
     /// Whether the error is one of a member or its connection, and `test` holds for it.
-    pub(super) fn is_connect(&self, test: impl FnOnce(&ConnectError) -> bool) -> bool {
-        matches!(self, Self::Connect(error) if test(error))
+    pub(super) fn is_connect(&self, test: impl Fn(&ConnectError) -> bool) -> bool {
+        matches!(
+            self,
+            Self::Connect(error)
+            | Self::Follow(FollowError::Connect(error))
+            | Self::Restore(RestoreError::Connect(error))
+            | Self::Transfer(TransferError::Connect(error)) if test(error)
+        )
+    }
+
+    /// Whether the reader has closed the pipe, as in `outrigger get … | head`. That is no failure.
+    pub(super) fn is_closed_pipe(&self) -> bool {
+        matches!(
+            self,
+            Self::Output(error)
+            | Self::Follow(FollowError::Output(error))
+            | Self::Restore(RestoreError::Output(error))
+            | Self::Transfer(TransferError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe
+        )
     }
 }

@@ -1,8 +1,7 @@
 //! `outrigger run`: check the settings, set up logging, hand over to `wiring`.
 
 use outrigger_server::config::{Config, RunArgs};
-use outrigger_server::process::{allocator, telemetry};
-use outrigger_server::wiring;
+use outrigger_server::wiring::{self, allocator, telemetry};
 
 use super::error::CliError;
 

@@ -4,8 +4,10 @@
 //! standard input if that is configured): the client port first, whose calls under way still get their answers; the lifecycle,
 //! which transfers the leadership; then the other services.
 
+pub mod allocator;
 mod memory_log;
 mod ports;
+pub mod telemetry;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@ use outrigger_backup::retention::Keep;
 use outrigger_restore::{ArchiveOptions, Reporter as _, SaveOptions};
 use outrigger_server::config::LogFormat;
 use outrigger_server::process::stop_signal::told_to_stop;
-use outrigger_server::process::telemetry;
+use outrigger_server::wiring::telemetry;
 use outrigger_settings::job::Saved;
 
 use super::report::Report;

@@ -102,5 +102,8 @@ async fn a_watch_that_cannot_begin_fails_at_once() {
     assert!(compacted.to_string().contains("start with --rev 3,"), "{compacted}");
     let address = port.close().await;
     let unreachable = run(&address, &["a"], &Captured::default()).await.unwrap_err();
-    assert!(matches!(unreachable, CliError::Connect(ConnectError::Unreachable { .. })), "{unreachable}");
+    assert!(
+        unreachable.is_connect(|error| matches!(error, ConnectError::Unreachable { .. })),
+        "{unreachable}"
+    );
 }
