@@ -110,7 +110,7 @@ impl Archive<'_> {
         let file = work_file(args.work_dir, "base")?;
         // A restore by time takes the base as proof that there was no later commit, so the download must not count.
         let millis = now_millis();
-        member.receive(endpoints, Content::Base, true, &file.0, args.reporter).await?;
+        member.receive(endpoints, (Content::Base, true), &file.0, args.reporter).await?;
         let summary = base::summary(&mut File::open(&file.0).map_err(file_error(&file.0, "read"))?);
         let base::Summary { index, revision, .. } =
             summary.map_err(|error| unusable("the member's base", error))?;

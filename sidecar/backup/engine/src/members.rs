@@ -33,8 +33,7 @@ impl Candidate {
     pub(super) async fn receive(
         &self,
         endpoints: &Endpoints,
-        content: Content,
-        linearizable: bool,
+        (content, linearizable): (Content, bool),
         to: &Path,
         reporter: &dyn Reporter,
     ) -> Result<(), RestoreError> {

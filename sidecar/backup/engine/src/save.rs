@@ -105,7 +105,7 @@ async fn take(
     let mut problems = Vec::new();
     for member in members::candidates(endpoints, args.members, args.connect_retry).await? {
         let taken = async {
-            member.receive(endpoints, Content::Snapshot, !args.stale, to, args.reporter).await?;
+            member.receive(endpoints, (Content::Snapshot, !args.stale), to, args.reporter).await?;
             Ok::<_, RestoreError>(etcd_file::read(to)?)
         };
         match taken.await {
