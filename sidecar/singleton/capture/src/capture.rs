@@ -8,24 +8,28 @@ mod examine;
 mod rewrites;
 mod stop;
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::HashSet;
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outrigger_files::{
-    Changes, Doubt, Head, InodeChanges, Kind, LimitError, MAX_BYTES, MAX_COUNT, NameChanges, Names, ROOT,
-    Tree,
+    Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_BYTES, MAX_COUNT, NameChanges, Names,
+    Provenance, ROOT, Table, Transaction, Tree,
 };
 use outrigger_settings::files::Ignore;
 
 use self::rewrites::Rewrites;
 use self::stop::Stopped;
 use crate::error::CaptureError;
+use crate::mirror::Mirror;
 use crate::monitor::{Monitor, Waiter};
 use crate::namespace::Namespace;
 use crate::scope::Scope;
-use crate::spool::FileSpool;
+use crate::spool::{FileSpool, Reread};
+use crate::witness::Witness;
 
 /// After this many rounds and this time, the program's processes are stopped for the rest of the attempt.
 const STOP_AFTER: (u32, Duration) = (4, Duration::from_millis(10));
@@ -43,13 +47,13 @@ pub struct Capture {
     /// What is stored, and what [`Self::take`] has staged.
     pub tree: Tree,
     /// The staged bytes.
-    pub spool: FileSpool,
+    spool: FileSpool,
     monitor: Arc<Monitor>,
     namespace: Namespace,
     /// What must be read in the next round.
-    doubts: BTreeMap<u64, Doubt>,
+    doubts: Table<u64, Doubt>,
     /// Those among them that may have been linked into place.
-    linked_in: HashSet<u64>,
+    linked_in: Table<u64, ()>,
     /// The stored files that the program has mapped.
     mapped: Vec<u64>,
     rewrites: Rewrites,
@@ -58,7 +62,7 @@ pub struct Capture {
     /// When all events were last known, in seconds since 1970.
     settled_at: i64,
     /// The files that the audit has yet to compare, and how far it is in the first.
-    unaudited: VecDeque<u64>,
+    unaudited: Range<u64>,
     audited_bytes: u64,
     unreported: Vec<PathBuf>,
     buffer: Vec<u8>,
@@ -78,41 +82,86 @@ pub struct Findings {
 }
 
 impl Capture {
-    /// Follows the monitor's directory, which has just been brought to this state. If the tree is new, all files are read.
+    /// Follows a directory from its mirror's state on. Unless that is verified, or if the tree is new, all files are read.
     #[must_use]
-    pub fn new(monitor: Arc<Monitor>, tree: Tree, names: Names) -> Self {
-        let mut capture = Self {
-            tree,
-            spool: FileSpool::new(monitor.scope.root.clone()),
-            namespace: Namespace::new(Arc::clone(&monitor), names),
-            monitor,
-            doubts: BTreeMap::new(),
-            linked_in: HashSet::new(),
-            mapped: Vec::new(),
-            rewrites: Rewrites::default(),
-            waiters: Vec::new(),
-            settled_at: unix_time(),
-            unaudited: VecDeque::new(),
-            audited_bytes: 0,
-            unreported: Vec::new(),
-            buffer: Vec::new(),
-        };
-        if capture.tree.is_new() {
+    pub fn new(mirror: Mirror) -> Self {
+        let is_verified = mirror.is_verified();
+        let Mirror { tree, witness: Witness { namespace, is_exact, .. }, .. } = mirror;
+        let mut capture = Self::of(tree, namespace);
+        if !is_verified || !is_exact {
+            capture.namespace.doubt_all_names();
+        }
+        if !is_verified || capture.tree.is_new() {
             capture.doubt_all();
         }
         capture
     }
 
-    /// Reads a directory that is to be imported, without writing to it. `scratch` is a directory for temporary files.
+    /// Reads a directory that is to be imported, without writing to it. Storing it reads the files again.
     ///
     /// # Errors
     /// If it cannot be read, keeps changing, or exceeds a limit.
-    pub fn of_source(root: &Path, ignore: Ignore, scratch: &Path) -> Result<Self, CaptureError> {
+    pub fn of_source(root: &Path, ignore: Ignore) -> Result<Self, CaptureError> {
         let scope = Scope::new(root, ignore).map_err(CaptureError::io(root))?;
-        let tree = Tree::after(Head::default());
-        let mut capture = Self::new(Monitor::new(scope, Box::new(|| {}))?, tree, Names::default());
-        capture.spool = FileSpool::new(scratch.to_owned());
+        let namespace = Namespace::new(Monitor::new(scope, Box::new(|| {}))?, Names::default());
+        let mut capture = Self::of(Tree::after(Head::default()), namespace);
+        capture.spool.directory = None;
         capture.take(u64::MAX, false).map(|()| capture)
+    }
+
+    fn of(tree: Tree, namespace: Namespace) -> Self {
+        Self {
+            tree,
+            spool: FileSpool::new(namespace.monitor.scope.root.clone()),
+            monitor: Arc::clone(&namespace.monitor),
+            namespace,
+            doubts: Table::default(),
+            linked_in: Table::default(),
+            mapped: Vec::new(),
+            rewrites: Rewrites::default(),
+            waiters: Vec::new(),
+            settled_at: unix_time(),
+            unaudited: 0..0,
+            audited_bytes: 0,
+            unreported: Vec::new(),
+            buffer: Vec::new(),
+        }
+    }
+
+    /// Ends the run with a mirror that is watched for the next one, if the program is gone and all its changes are stored.
+    pub fn retire(&mut self, next: Arc<Monitor>, provenance: Provenance) -> Option<Mirror> {
+        if !self.monitor.pass_watches(&next) {
+            return None;
+        }
+        let empty = Namespace::new(Arc::clone(&self.monitor), Names::default());
+        let mut namespace = std::mem::replace(&mut self.namespace, empty);
+        namespace.monitor = next;
+        let (tree, witness) = (std::mem::take(&mut self.tree), Witness::of(namespace, true));
+        Some(Mirror { tree, provenance, cleanup: Cut::default(), witness, stale: rangemap::RangeSet::new() })
+    }
+
+    /// The next transaction of a cut. See [`Cut::next`].
+    ///
+    /// # Errors
+    /// If the staged bytes cannot be read.
+    pub fn next_transaction(
+        &mut self,
+        cut: &mut Cut,
+        keys: &Keys,
+    ) -> Result<Option<Transaction>, CaptureError> {
+        let (root, names) = (&self.monitor.scope.root, &self.namespace.names);
+        if self.spool.directory.is_some() {
+            return cut.next(&mut self.tree, keys, &self.spool).map_err(CaptureError::io(root));
+        }
+        let source = Reread { root, names, current: (ROOT, None).into() };
+        cut.next(&mut self.tree, keys, &source).map_err(|error| {
+            let path = names.path(source.current.borrow().0).unwrap_or_default();
+            if error.kind() == io::ErrorKind::InvalidData {
+                CaptureError::Changing(path)
+            } else {
+                CaptureError::io(&path)(error)
+            }
+        })
     }
 
     /// Where another volume is mounted within the directory, unless a pattern ignores it. Its files are not captured.
@@ -121,16 +170,14 @@ impl Capture {
         self.monitor.scope.unignored_mount_point()
     }
 
-    /// The paths of the latest entries. A directory precedes what it contains.
-    #[must_use]
-    pub fn paths(&self) -> Vec<PathBuf> {
-        self.files().into_iter().map(|(path, _)| path).collect()
+    /// The paths of the latest entries, in order. A directory precedes what it contains.
+    pub fn paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.namespace.names.walk().map(|(path, _)| path)
     }
 
-    /// The same paths, each with the number of its entry.
-    #[must_use]
-    pub fn files(&self) -> Vec<(PathBuf, u64)> {
-        self.namespace.names.walk(ROOT)
+    /// The tree, and where its entries are.
+    pub const fn tree_and_names(&mut self) -> (&mut Tree, &Names) {
+        (&mut self.tree, &self.namespace.names)
     }
 
     /// Stages all changes up to one moment. With `audits`, it also compares the next part of the files that the audit has left.
@@ -144,7 +191,7 @@ impl Capture {
         self.doubts
             .retain(|file, _| self.namespace.node(*file).is_some() || self.tree.entries().contains_key(file));
         result?;
-        self.linked_in.clear();
+        self.linked_in = Table::default();
         self.rewrites.end_cut(&self.tree);
         self.check_bytes(MAX_BYTES)?;
         let count = self.tree.entries().len() as u64;
@@ -176,8 +223,7 @@ impl Capture {
 
     /// Makes the next cuts compare every file, a little at a time.
     pub fn begin_audit(&mut self) {
-        let files = self.tree.entries().values().filter(|entry| entry.kind() == Kind::File);
-        self.unaudited = files.map(|entry| entry.file).collect();
+        self.unaudited = self.tree.numbers();
         self.audited_bytes = 0;
         self.unreported.clear();
     }
@@ -264,7 +310,7 @@ impl Capture {
                 self.note(file, touched.remove(&file).unwrap_or_default(), changes);
             }
         }
-        for (file, names) in touched {
+        for (file, names) in touched.rows() {
             self.note(file, names, InodeChanges::default());
         }
         resolved?;
@@ -276,7 +322,7 @@ impl Capture {
     fn note(&mut self, file: u64, names: NameChanges, changes: InodeChanges) {
         self.rewrites.note(file, names, &changes, &self.tree);
         if names.may_be_link {
-            self.linked_in.insert(file);
+            self.linked_in.insert(file, ());
         }
         let doubt = changes.doubt(names);
         if let Some(node) = self.namespace.node(file).filter(|_| doubt == Doubt::All) {
@@ -285,7 +331,7 @@ impl Capture {
             state.watcher.recount(node.inode);
             state.written.forget(node.inode);
         }
-        self.doubts.entry(file).or_default().merge(doubt);
+        self.doubts.update(file, |it| it.merge(doubt));
     }
 
     /// A write through a mapping causes no event, and cannot be held. So a round counts as a change unless it finds no difference.
@@ -300,7 +346,7 @@ impl Capture {
     }
 
     fn doubt_all(&mut self) {
-        self.doubts = self.tree.entries().keys().map(|file| (*file, Doubt::All)).collect();
+        self.doubts = self.tree.entries().keys().map(|file| (file, Doubt::All)).collect();
     }
 
     fn check_bytes(&self, limit: u64) -> Result<(), LimitError> {

@@ -1,27 +1,28 @@
 //! The program's directory. Every run begins by replacing its files, so it must be certain that this destroys nobody's only copy.
 //!
 //! The subdirectory `.outrigger` records what the candidate [knows](Known). Its file `origin` has the origin of the files that the
-//! directory has held, and `position` the election and the latest cut, as JSON.
+//! directory has held, and `position` the election and the latest cut, as JSON. `index` has the hashes of a recent cut.
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::io::{self, BufReader, BufWriter};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outrigger_files::{Kind, Known, Loaded, Position, ROOT};
+use outrigger_files::{Cut, Difference, Known, Loaded, Names, Position, Provenance, Tree};
 use outrigger_settings::files::Ignore;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CaptureError, DirectoryError};
+use crate::mirror::Mirror;
 use crate::monitor::Monitor;
 use crate::scope::{OWN, Scope};
-use crate::sqlite;
-use crate::staging::Staging;
+use crate::swap::swap_within;
 
 const ORIGIN: &str = ".outrigger/origin";
 const POSITION: &str = ".outrigger/position";
+const INDEX: &str = ".outrigger/index";
 const REPLACED: &str = ".outrigger/replaced";
 /// The three numbers of a position take at most this much, so a padded record can overwrite any other in one call.
 const NUMBERS_BYTES: usize = 60;
@@ -72,6 +73,7 @@ impl Directory {
             return Err(DirectoryError::Foreign(root.to_owned()));
         }
         let mut marks = Marks::open(root)?;
+        swap_within(&root.join(OWN));
         let recorded = fs::read(root.join(POSITION)).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let latest = match recorded {
             Some(Recorded { election: own, latest }) if own == election => Some(latest),
@@ -144,45 +146,38 @@ impl Directory {
         Monitor::new(self.scope.clone(), wake)
     }
 
-    /// Brings the directory to a verified state. With `sets_aside`, it keeps the files that differ, and returns where if there are any.
-    ///
-    /// # Errors
-    /// If the disk fails, or another volume hides stored data.
-    pub fn place(
-        &self,
-        mut staging: Staging,
-        loaded: &mut Loaded,
-        sets_aside: bool,
-    ) -> Result<Option<PathBuf>, DirectoryError> {
-        staging.complete(loaded)?;
-        if !loaded.tree.is_new() {
-            staging.teach(loaded)?;
-        }
-        let unused = |number: u32| {
-            Some(self.scope.root.join(format!("{REPLACED}-{number}"))).filter(|path| !path.exists())
-        };
-        let aside = (1..u32::MAX).find_map(unused).filter(|_| sets_aside);
-        staging.place(&self.scope, loaded, aside.clone())?;
-        let paths: Vec<PathBuf> = loaded.names.walk(ROOT).into_iter().map(|(path, _)| path).collect();
-        sqlite::adopt_journals(&self.scope.root, &paths)?;
-        Ok(aside.filter(|aside| aside.exists()))
+    /// An unused directory for files that must not be removed.
+    #[must_use]
+    pub fn place_aside(&self) -> Option<PathBuf> {
+        let paths = (1..u32::MAX).map(|number| self.scope.root.join(format!("{REPLACED}-{number}")));
+        paths.into_iter().find(|path| !path.exists())
     }
 
-    /// The stored paths that are ignored now, without what lies below them. The directory must have been brought to this state.
+    /// The state that the directory had when its index was written. The monitor is that of the next run.
     #[must_use]
-    pub fn newly_ignored(&self, loaded: &Loaded) -> Vec<PathBuf> {
-        let mut ignored: Vec<PathBuf> = Vec::new();
-        for (path, file) in loaded.names.walk(ROOT) {
-            let is_directory =
-                loaded.tree.entries().get(&file).is_some_and(|entry| entry.kind() == Kind::Directory);
-            if ignored.last().is_none_or(|last| !path.starts_with(last))
-                && self.scope.ignores(&path, is_directory)
-            {
-                ignored.push(path);
-            }
+    pub fn read_index(&self, monitor: Arc<Monitor>) -> Option<Mirror> {
+        let (tree, provenance) =
+            Tree::from_index(BufReader::new(File::open(self.scope.root.join(INDEX)).ok()?))?;
+        let names = Names::of(tree.entries()).ok()?;
+        let loaded = Loaded { tree, names, cleanup: Cut::default(), difference: Difference::default() };
+        Some(Mirror::unverified(monitor, loaded, provenance))
+    }
+
+    /// Writes the index of a stored state that the directory has, if one is due. A failure only lengthens the next restart.
+    pub fn keep_index(&self, tree: &mut Tree, provenance: Provenance) {
+        if !tree.is_index_due() {
+            return;
         }
-        ignored.sort();
-        ignored
+        let path = self.scope.root.join(INDEX);
+        let draft = path.with_extension("partial");
+        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft);
+        if tree
+            .write_index(provenance, file.map(BufWriter::new))
+            .and_then(|()| fs::rename(&draft, path))
+            .is_err()
+        {
+            fs::remove_file(draft).unwrap_or_default();
+        }
     }
 
     fn write_marks(&self, marks: &Marks, before: Known) -> io::Result<()> {

@@ -97,6 +97,10 @@ impl DirectoryError {
     pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
         move |error| Self::Io { path: path.to_owned(), error }
     }
+
+    pub(crate) fn io_at(path: PathBuf) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::Io { path, error }
+    }
 }
 
 /// The program cannot run under the filter.

@@ -1,7 +1,7 @@
 //! Follows the directory of a running program, and writes a directory from a stored state. `outrigger-files` has the decisions.
 //!
 //! [`Monitor`] collects the events of inotify and the program's reported calls, and holds its output. [`Capture`] reads what has changed,
-//! at one moment for all files. It never writes to the program's files, and takes none of their locks. [`Staging`] and [`Directory`] go
+//! at one moment for all files. It never writes to the program's files, and takes none of their locks. [`Staging`] and [`Mirror`] go
 //! the other way.
 
 mod capture;
@@ -9,6 +9,7 @@ mod contents;
 mod directory;
 mod error;
 mod filter;
+mod mirror;
 mod monitor;
 mod mutant;
 mod namespace;
@@ -18,17 +19,21 @@ mod sockets;
 mod spool;
 pub mod sqlite;
 mod staging;
+mod swap;
 #[cfg(test)]
 mod tests;
 mod threads;
 mod watcher;
+mod witness;
 
 pub use capture::{Capture, Findings};
 pub use directory::Directory;
 pub use error::{CaptureError, DirectoryError, FilterError};
 pub use filter::{Handover, check_filter, enter_filter};
+pub use mirror::Mirror;
 pub use monitor::{Monitor, Program, Relayed, Waiter};
 pub use mutant::is_planted;
 pub use shells::{follow_shells, resume_shell};
-pub use spool::FileSpool;
 pub use staging::Staging;
+pub use swap::swap_within;
+pub use witness::Witness;

@@ -228,6 +228,22 @@ impl Monitor {
         state.settled_root = Some(root).filter(|_| !state.is_ended);
     }
 
+    /// Moves the directories' watches to the next run's monitor, if all is stored and the program is gone. Returns whether it has.
+    pub(crate) fn pass_watches(&self, next: &Self) -> bool {
+        let program = self.lock().program.clone();
+        if program.is_some_and(|processes| !processes().is_empty()) {
+            return false;
+        }
+        let mut state = self.lock();
+        let is_possible = self.is_quiet_in(&state) && !state.watcher.has_linked();
+        if is_possible {
+            state.watcher.stop_counting();
+            state.settled_root = None;
+            std::mem::swap(&mut state.watcher, &mut next.lock().watcher);
+        }
+        is_possible
+    }
+
     pub(crate) fn mapped(&self) -> HashSet<Inode> {
         self.lock().mapped.keys().copied().collect()
     }

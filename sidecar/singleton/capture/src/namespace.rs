@@ -3,18 +3,18 @@
 //! Names keep changing meanwhile, because no such call is held. A directory that is not where it was is left for the next round, whose
 //! events say where it went.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
-use std::io;
 use std::mem::MaybeUninit;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outrigger_files::{Inode, Kind, Name, NameChanges, Names, ROOT, Tree, WatchId};
+use outrigger_files::{Inode, Kind, Name, NameChanges, Names, ROOT, Table, Tree, WatchId};
 use rustix::fs::{OFlags, RawDir};
+use serde::{Deserialize, Serialize};
 
 use crate::contents::{is_gone, open};
 use crate::error::CaptureError;
@@ -26,7 +26,7 @@ use crate::watcher::own_path;
 const RELINKED: NameChanges = NameChanges { is_unknown: false, may_be_link: false, ..NameChanges::FOUND };
 
 /// What a numbered file is on disk.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
     pub(crate) inode: Inode,
@@ -37,7 +37,7 @@ pub(crate) struct Node {
 /// What is left to do in a directory.
 #[derive(Debug, Default)]
 struct Pending {
-    names: HashMap<Vec<u8>, NameChanges>,
+    names: Table<Vec<u8>, NameChanges>,
     /// All its names must be looked up, as if each had these events.
     listing: Option<NameChanges>,
 }
@@ -52,20 +52,20 @@ struct Parent<'a> {
 
 #[derive(Debug)]
 pub(crate) struct Namespace {
-    monitor: Arc<Monitor>,
+    pub(crate) monitor: Arc<Monitor>,
     pub(crate) names: Names,
     /// A stored file is missing here until it has been found on disk.
-    nodes: HashMap<u64, Node>,
-    by_inode: HashMap<Inode, u64>,
+    nodes: Table<u64, Node>,
+    by_inode: Table<Inode, u64>,
     by_watch: HashMap<WatchId, u64>,
     /// By the directory's number, which mostly puts parents first.
     pending: BTreeMap<u64, Pending>,
     /// Files that have lost a name.
-    unlinked: HashSet<u64>,
+    unlinked: Table<u64, ()>,
     /// Events were lost, so a file whose status has changed since this second may have any contents.
     lost_since: Option<i64>,
     /// The events of each file's names, since the caller last took them.
-    pub(crate) touched: HashMap<u64, NameChanges>,
+    pub(crate) touched: Table<u64, NameChanges>,
     /// The last path that had a change which counts.
     pub(crate) last_change: Option<PathBuf>,
 }
@@ -76,31 +76,65 @@ impl Namespace {
         Self {
             monitor,
             names,
-            nodes: HashMap::new(),
-            by_inode: HashMap::new(),
+            nodes: Table::default(),
+            by_inode: Table::default(),
             by_watch: HashMap::new(),
             pending: BTreeMap::new(),
-            unlinked: HashSet::new(),
+            unlinked: Table::default(),
             lost_since: None,
-            touched: HashMap::new(),
+            touched: Table::default(),
             last_change: None,
         }
     }
 
     pub(crate) fn node(&self, file: u64) -> Option<Node> {
-        self.nodes.get(&file).copied()
+        self.nodes.get(&file)
     }
 
     pub(crate) fn file_of(&self, inode: Inode) -> Option<u64> {
-        self.by_inode.get(&inode).copied()
+        self.by_inode.get(&inode)
+    }
+
+    pub(crate) fn directory_of(&self, watch: WatchId) -> Option<u64> {
+        self.by_watch.get(&watch).copied()
+    }
+
+    /// Takes note of a stored file that this process has put in place.
+    pub(crate) fn adopt(&mut self, file: u64, kind: Kind, inode: Inode) {
+        if self.node(file).is_none_or(|node| node.inode != inode) {
+            self.forget(file);
+            self.nodes.insert(file, Node { kind, inode, watch: None });
+            self.by_inode.insert(inode, file);
+        }
+    }
+
+    /// The same for a directory, which is watched from now on.
+    pub(crate) fn adopt_directory(&mut self, file: u64, relative: &Path) -> Result<(), CaptureError> {
+        let path = self.monitor.scope.root.join(relative);
+        let opened = open(&path, OFlags::DIRECTORY).map_err(CaptureError::io(&path))?;
+        let (handle, metadata) = opened.ok_or_else(|| CaptureError::Changing(path.clone()))?;
+        let watch =
+            self.monitor.lock().watcher.watch_directory(&handle).map_err(CaptureError::watch(&path))?;
+        if self.node(file).is_none_or(|node| node.watch != Some(watch)) {
+            self.forget(file);
+            self.nodes
+                .insert(file, Node { kind: Kind::Directory, inode: inode_of(&metadata), watch: Some(watch) });
+            self.by_watch.insert(watch, file);
+        }
+        Ok(())
+    }
+
+    /// Makes the next round list every directory.
+    pub(crate) fn doubt_all_names(&mut self) {
+        self.list(ROOT, RELINKED);
     }
 
     /// A file's names as inotify reports them.
     pub(crate) fn watched_names(&self, file: u64) -> impl Iterator<Item = (WatchId, Vec<u8>)> {
         self.names
             .of_file(file)
-            .iter()
-            .filter_map(|name| Some((self.node(name.parent)?.watch?, name.name.clone())))
+            .into_iter()
+            .filter_map(|name| Some((self.node(name.parent)?.watch?, name.name)))
     }
 
     /// Whether a directory that can be reached is left for the next round.
@@ -112,7 +146,7 @@ impl Namespace {
     pub(crate) fn note(&mut self, watch: WatchId, name: Vec<u8>, changes: NameChanges) {
         let Some(directory) = self.by_watch.get(&watch).copied() else { return };
         if !name.is_empty() {
-            self.pending.entry(directory).or_default().names.entry(name).or_default().merge(changes);
+            self.pending.entry(directory).or_default().names.update(name, |it| it.merge(changes));
         } else if directory == ROOT {
             self.forget(ROOT);
         }
@@ -121,14 +155,14 @@ impl Namespace {
     /// Lists every directory again, because the events since this second are lost.
     pub(crate) fn note_overflow(&mut self, since: i64) {
         self.lost_since.get_or_insert(since);
-        self.list(ROOT, RELINKED);
+        self.doubt_all_names();
     }
 
     /// Makes the next round look up the names of a file that was not where they say.
     pub(crate) fn doubt_names(&mut self, file: u64) {
         for name in self.names.of_file(file) {
             let names = &mut self.pending.entry(name.parent).or_default().names;
-            names.entry(name.name.clone()).or_default().merge(RELINKED);
+            names.update(name.name, |it| it.merge(RELINKED));
         }
     }
 
@@ -149,10 +183,10 @@ impl Namespace {
             for Pending { names, listing } in all {
                 let kept = self.pending.entry(directory).or_default();
                 kept.listing = listing.or(kept.listing);
-                for (name, mut changes) in names {
+                for (name, mut changes) in names.rows() {
                     // Its writes cannot be counted in another round than their calls.
                     changes.is_unknown |= changes.modified > 0;
-                    kept.names.entry(name).or_default().merge(changes);
+                    kept.names.update(name, |it| it.merge(changes));
                 }
             }
             self.doubt_names(directory);
@@ -162,22 +196,19 @@ impl Namespace {
 
     /// Removes the files that have no name any more, and all below them. Until then they may turn up again under another name.
     pub(crate) fn drop_detached(&mut self, tree: &mut Tree) {
-        let mut candidates: Vec<u64> = self.unlinked.drain().collect();
-        while let Some(file) = candidates.pop() {
-            if !self.names.of_file(file).is_empty() {
+        while let Some((file, ())) = self.unlinked.pop_first_in(..) {
+            let names = self.names.of_file(file);
+            if !names.is_empty() {
                 // Its entry must not keep a name in a removed directory.
-                if let Some(entry) =
-                    tree.entries().get(&file).filter(|entry| entry.names != self.names.of_file(file))
-                {
-                    tree.set_entry(outrigger_files::Entry {
-                        names: self.names.of_file(file).to_vec(),
-                        ..entry.clone()
-                    });
+                if let Some(entry) = tree.entries().get(&file).filter(|entry| entry.names != names) {
+                    tree.set_entry(outrigger_files::Entry { names, ..entry });
                 }
                 continue;
             }
-            let children: Vec<Name> = self.names.children(file).map(|(name, _)| name.clone()).collect();
-            candidates.extend(children.iter().filter_map(|name| self.names.unlink(name)));
+            while let Some((name, child)) = { self.names.children(file).next() } {
+                self.names.unlink(&name);
+                self.unlinked.insert(child, ());
+            }
             self.forget(file);
             self.pending.remove(&file);
             tree.remove(file);
@@ -226,7 +257,7 @@ impl Namespace {
             else {
                 return true;
             };
-            self.touched.entry(child).or_default().merge(*changes);
+            self.touched.update(child, |it| it.merge(*changes));
             self.last_change = Some(path.join(OsStr::from_bytes(name)));
             false
         });
@@ -241,9 +272,10 @@ impl Namespace {
         let Some((handle, _)) = opened.filter(is_expected) else { return Ok(false) };
         let parent = Parent { file, path: &path, handle: &handle, is_listed: pending.listing.is_some() };
         if let Some(changes) = pending.listing {
-            let known = self.names.children(file).map(|(name, _)| name.name.clone());
-            for name in list(&handle).map_err(&failed)?.into_iter().chain(known) {
-                pending.names.entry(name).or_default().merge(changes);
+            let known = self.names.children(file).map(|(name, _)| Ok(name.name));
+            let found = fs::read_dir(own_path(&handle)).map_err(&failed)?;
+            for name in found.map(|entry| entry.map(|entry| entry.file_name().into_vec())).chain(known) {
+                pending.names.update(name.map_err(&failed)?, |it| it.merge(changes));
             }
             pending.listing = None;
         }
@@ -300,7 +332,7 @@ impl Namespace {
             return Ok(false);
         }
         let Some(file) = found else { return Ok(true) };
-        self.touched.entry(file).or_default().merge(changes);
+        self.touched.update(file, |it| it.merge(changes));
         // A pattern with a slash may mean other files below a directory that has moved.
         let has_moved = old != found && self.monitor.scope.ignore.depends_on_parents();
         if kind == Some(Kind::Directory) && (parent.is_listed || has_moved) {
@@ -312,14 +344,14 @@ impl Namespace {
     /// Returns false if the directory cannot have this name before other events are known.
     fn relink(&mut self, name: Name, found: Option<u64>, changes: NameChanges, tree: &Tree) -> bool {
         if let Some(old) = self.names.unlink(&name) {
-            self.unlinked.insert(old);
+            self.unlinked.insert(old, ());
             // The writes through this name may have gone to a file that is still stored under another.
             let has_links = tree.entries().get(&old).is_some_and(|entry| entry.names.len() > 1);
-            self.touched.entry(old).or_default().is_unknown |= has_links && changes.modified > 0;
+            self.touched.update(old, |it| it.is_unknown |= has_links && changes.modified > 0);
         }
         let Some(file) = found else { return true };
         // If the name is refused, the file must not be left behind.
-        self.unlinked.insert(file);
+        self.unlinked.insert(file, ());
         if self.node(file).is_some_and(|node| node.kind == Kind::Directory)
             && let Some(former) = self.names.of_file(file).first().cloned()
         {
@@ -377,7 +409,7 @@ impl Namespace {
         self.pending.entry(directory).or_default().listing.get_or_insert(changes).merge(changes);
     }
 
-    fn forget(&mut self, file: u64) {
+    pub(crate) fn forget(&mut self, file: u64) {
         let Some(node) = self.nodes.remove(&file) else { return };
         if self.file_of(node.inode) == Some(file) {
             self.by_inode.remove(&node.inode);
@@ -389,6 +421,14 @@ impl Namespace {
     }
 }
 
+/// The monitor may serve another namespace next.
+impl Drop for Namespace {
+    fn drop(&mut self) {
+        let mut state = self.monitor.lock();
+        self.by_watch.keys().for_each(|watch| state.watcher.unwatch_directory(*watch));
+    }
+}
+
 pub(crate) fn kind_of(metadata: &Metadata) -> Option<Kind> {
     let kinds = [
         (metadata.is_file(), Kind::File),
@@ -396,11 +436,6 @@ pub(crate) fn kind_of(metadata: &Metadata) -> Option<Kind> {
         (metadata.is_symlink(), Kind::Link),
     ];
     kinds.into_iter().find_map(|(is_it, kind)| is_it.then_some(kind))
-}
-
-fn list(directory: &File) -> io::Result<Vec<Vec<u8>>> {
-    let names = fs::read_dir(own_path(directory))?.map(|entry| Ok(entry?.file_name().into_vec()));
-    names.collect()
 }
 
 /// Waits for a change of names that is under way. Its effect may have been seen already, and its event is queued under the same lock that

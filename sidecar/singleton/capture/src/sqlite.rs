@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
+use outrigger_files::{Name, Names};
 
 pub use self::check::{Damage, check_all};
 use crate::error::DirectoryError;
@@ -19,6 +20,8 @@ use crate::error::DirectoryError;
 const WAL: &str = "-wal";
 const INDEX: &str = "-shm";
 const JOURNAL: &str = "-journal";
+/// Random digits follow it.
+const SUPER_JOURNAL: &[u8] = b"-mj";
 const HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The first field of a WAL's index (<https://sqlite.org/walformat.html>).
 const INDEX_VERSION: u32 = 3_007_000;
@@ -38,6 +41,15 @@ pub fn is_locked(path: &Path) -> bool {
         })
     };
     is_held(path) || is_held(&sibling(path, INDEX))
+}
+
+/// The paths that may be a WAL, a journal or a super-journal.
+pub(crate) fn companions(names: &Names) -> Vec<PathBuf> {
+    let is_companion = |Name { name, .. }: &Name| {
+        database_of(Path::new(OsStr::from_bytes(name))).is_some()
+            || name.windows(3).any(|part| part == SUPER_JOURNAL)
+    };
+    names.all().filter(is_companion).filter_map(|name| names.path_of(&name)).collect()
 }
 
 /// Makes each database among these paths of an export one file, as it is after SQLite's recovery from a crash.

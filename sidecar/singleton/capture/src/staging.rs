@@ -1,111 +1,188 @@
-//! Collects the contents of a stored state in files that are named by their numbers.
+//! Applies a loader's patches to files that are named by their numbers, in a private directory.
 //!
-//! Nothing else is touched until the state has been verified, and no stored name is used as a path before that.
+//! A new file is created there. A file that the directory has already gets a hard link there, and its patches wait until the state has
+//! been verified. Writing through that link causes no event in the file's own directory, so every such event is another process's.
+//! No stored name is used as a path before the state has been verified.
 
 mod place;
+mod update;
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink,
+};
 use std::path::{Path, PathBuf};
 
-use outrigger_files::{Kind, Loaded, Patch, ROOT};
+use outrigger_files::{
+    BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
+};
 use outrigger_settings::files::Ignore;
 
-use self::place::Placement;
-use crate::contents::{Part, Source};
+pub(crate) use self::place::Placement;
 use crate::error::DirectoryError;
 use crate::scope::{OWN, Scope};
+use crate::spool::FileSpool;
 use crate::sqlite;
+use crate::swap::swap_within;
 
 /// Takes the patches of a loader. Dropping it removes what is left of them.
 #[derive(Debug)]
 pub struct Staging {
     directory: PathBuf,
     current: Option<(u64, File)>,
+    hashes: Hashes,
+    /// The files below this number are in the directory already.
+    first_new: u64,
+    /// Their patches in order: the file, the offset, the length and the data.
+    waiting: Table<usize, (u64, u64, u64, Extent)>,
+    spool: FileSpool,
+    /// The chunks in which a patch has continued a block that was not as expected.
+    doubted: Table<ChunkId, ()>,
 }
 
 impl Staging {
-    /// Prepares to write into this directory.
+    /// Prepares to write the patches of this loader into a directory.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn within(root: &Path) -> Result<Self, DirectoryError> {
+    pub fn within(root: &Path, loader: &mut Loader) -> Result<Self, DirectoryError> {
         let directory = root.join(OWN).join("tmp");
         // A crash can leave files there.
         fs::remove_dir_all(&directory).unwrap_or_default();
         let created = fs::create_dir_all(root.join(OWN))
             .and_then(|()| DirBuilder::new().mode(0o700).create(&directory));
         created.map_err(DirectoryError::io(&directory))?;
-        Ok(Self { directory, current: None })
+        swap_within(&directory);
+        Ok(Self {
+            spool: FileSpool::new(directory.clone()),
+            directory,
+            current: None,
+            hashes: loader.take_hashes(),
+            first_new: loader.first_new(),
+            waiting: Table::default(),
+            doubted: Table::default(),
+        })
     }
 
-    /// Applies a patch.
+    /// Applies a patch, or keeps it for later.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn apply(&mut self, patch: &Patch) -> Result<(), DirectoryError> {
-        let mut write = || {
-            let file = self.open(patch.file)?;
-            file.write_all_at(&patch.data, patch.offset)?;
-            let zeros = patch.offset + patch.data.len() as u64..patch.offset + patch.length;
-            let end = if zeros.is_empty() { 0 } else { zeros.end.min(file.metadata()?.len()) };
-            file.write_all_at(&vec![0; end.saturating_sub(zeros.start) as usize], zeros.start)
-        };
-        write().map_err(DirectoryError::io(&self.directory))
+    pub fn apply(&mut self, patch: Patch) -> Result<(), DirectoryError> {
+        let Patch { file, offset, length, .. } = patch;
+        if file >= self.first_new {
+            return self.write(patch, u64::MAX).map_err(DirectoryError::io(&self.directory));
+        }
+        let data = self.spool.keep(&patch.data).map_err(DirectoryError::io(&self.directory))?;
+        self.waiting.insert(self.waiting.len(), (file, offset, length, data));
+        Ok(())
     }
 
     /// Turns the directory, which was empty, into an export of the state. Each database becomes one file.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn export(mut self, root: &Path, loaded: &Loaded) -> Result<(), DirectoryError> {
+    pub fn export(mut self, root: &Path, loaded: &mut Loaded) -> Result<(), DirectoryError> {
         let scope = Scope::new(root, Ignore::default()).map_err(DirectoryError::io(root))?;
-        self.complete(loaded)?;
-        self.place(&scope, loaded, None)?;
+        self.complete(loaded, true)?;
+        Placement::new(&scope, &self, loaded, None).place_all()?;
         drop(self);
         fs::remove_dir(root.join(OWN)).map_err(DirectoryError::io(root))?;
-        let paths: Vec<PathBuf> = loaded.names.walk(ROOT).into_iter().map(|(path, _)| path).collect();
-        sqlite::recover_all(root, &paths)
+        sqlite::recover_all(root, &sqlite::companions(&loaded.names))
     }
 
-    /// Brings a directory to the completed state. The files that differ go to `aside`, if it is given.
-    pub(crate) fn place(
-        &self,
-        scope: &Scope,
-        loaded: &Loaded,
-        aside: Option<PathBuf>,
-    ) -> Result<(), DirectoryError> {
-        Placement { scope, staging: self, loaded, aside }.carry_out()
-    }
-
-    /// Gives each file its length.
-    pub(crate) fn complete(&mut self, loaded: &Loaded) -> Result<(), DirectoryError> {
-        for entry in loaded.tree.entries().values().filter(|entry| entry.kind() == Kind::File) {
-            let resized = self.open(entry.file).and_then(|file| file.set_len(entry.size));
-            resized.map_err(DirectoryError::io(&self.directory))?;
+    /// Links those files of an unverified directory that may have the right contents. They are looked for at their latest paths, and
+    /// then at their former ones.
+    pub(crate) fn adopt_candidates(&self, root: &Path, loaded: &Loaded) {
+        let mut real_parent = root.to_owned();
+        let mut adopt = |entry: &Entry, path: PathBuf| {
+            let path = root.join(path);
+            let parent = path.parent().unwrap_or(root);
+            // A symbolic link could lead to a file outside the directory, and so could a further hard link.
+            if parent != real_parent && !parent.canonicalize().is_ok_and(|real| real == parent) {
+                return false;
+            }
+            real_parent = parent.to_owned();
+            path.symlink_metadata()
+                .is_ok_and(|found| found.is_file() && found.nlink() <= entry.names.len() as u64)
+                && fs::hard_link(&path, self.path(entry.file)).is_ok()
+        };
+        for (file, entry) in loaded.tree.entries().range(..self.first_new) {
+            if entry.kind() == Kind::File && !loaded.names.path(file).is_some_and(|path| adopt(&entry, path))
+            {
+                update::former_path(loaded, file).map(|path| adopt(&entry, path));
+            }
         }
+    }
+
+    /// Gives each file its contents and its length, and the tree its hashes. Unless `is_for_all`, only the changed files are here.
+    ///
+    /// Returns a file whose contents were not as its hashes said.
+    pub(crate) fn complete(
+        &mut self,
+        loaded: &mut Loaded,
+        is_for_all: bool,
+    ) -> Result<Option<u64>, DirectoryError> {
+        let completed = self.write_all(loaded, is_for_all);
+        completed.map_err(DirectoryError::io(&self.directory))?;
         self.current = None;
+        let unexpected = self.doubted.keys().find(|chunk| self.hashes.has_forgotten(*chunk));
+        loaded.tree.set_hashes(std::mem::take(&mut self.hashes));
+        Ok(unexpected.map(|chunk| chunk.file))
+    }
+
+    fn write_all(&mut self, loaded: &Loaded, is_for_all: bool) -> io::Result<()> {
+        let (entries, difference) = (loaded.tree.entries(), &loaded.difference);
+        for file in difference.removed.keys() {
+            while self.hashes.clear_first(ChunkId::all_of(file)).is_some() {}
+        }
+        let changed: Box<dyn Iterator<Item = Entry>> =
+            if is_for_all { Box::new(entries.values()) } else { Box::new(update::changed(loaded)) };
+        for entry in changed {
+            let path = self.path(entry.file);
+            match entry.kind() {
+                Kind::File if path.symlink_metadata().is_ok_and(|found| found.len() == entry.size) => {}
+                Kind::File => self.open(entry.file)?.set_len(entry.size)?,
+                Kind::Link => symlink(OsStr::from_bytes(&entry.target), path)?,
+                Kind::Directory => {}
+            }
+        }
+        let size_of =
+            |file: u64| entries.get(&file).filter(|entry| entry.kind() == Kind::File).map(|it| it.size);
+        for chunk in difference.cleared.keys() {
+            size_of(chunk.file).map_or(Ok(()), |size| self.write(Patch::clearing(chunk), size))?;
+        }
+        for (file, offset, length, extent) in std::mem::take(&mut self.waiting).values() {
+            let mut data = Vec::new();
+            self.spool.read(file, offset, extent, &mut data)?;
+            size_of(file).map_or(Ok(()), |size| self.write(Patch { file, offset, length, data }, size))?;
+        }
         Ok(())
     }
 
-    /// Gives the tree the hashes of the contents.
-    pub(crate) fn teach(&self, loaded: &mut Loaded) -> Result<(), DirectoryError> {
-        let files = loaded.tree.entries().values().filter(|entry| entry.size > 0);
-        let files: Vec<(u64, u64)> = files.map(|entry| (entry.file, entry.size)).collect();
-        let mut buffer = Vec::new();
-        for (file, size) in files {
-            let learn = |part: Part<'_>| {
-                if let Part::Data(piece) = part {
-                    loaded.tree.learn(&piece);
-                }
-                Ok(())
-            };
-            File::open(self.path(file))
-                .and_then(|handle| {
-                    Source { handle: &handle, file, size }.read(&(0..size), &mut buffer, learn)
-                })
-                .map_err(DirectoryError::io(&self.directory))?;
+    /// Writes the blocks whose hashes change, up to `size`. So holes stay holes.
+    fn write(&mut self, Patch { file, offset, length, mut data }: Patch, size: u64) -> io::Result<()> {
+        let start = offset - offset % BLOCK_BYTES;
+        let mut is_as_expected = true;
+        if start < offset {
+            let mut kept = vec![0; (offset - start) as usize];
+            self.open(file)?.read_at(&mut kept, start)?;
+            is_as_expected = file >= self.first_new || self.hashes.describes(file, start, &kept);
+            data.splice(..0, kept);
+        }
+        let range = start..(offset + length).next_multiple_of(BLOCK_BYTES);
+        for changed in self.hashes.learn(&Piece { file, range, data: &data }) {
+            let within =
+                (changed.start - start) as usize..changed.end.min(size).saturating_sub(start) as usize;
+            data.resize(data.len().max(within.end), 0);
+            self.open(file)?.write_all_at(data.get(within).unwrap_or_default(), changed.start)?;
+        }
+        if !is_as_expected {
+            self.hashes.forget(file, start);
+            self.doubted.insert(ChunkId::at(file, start), ());
         }
         Ok(())
     }
@@ -115,16 +192,25 @@ impl Staging {
     }
 
     fn open(&mut self, number: u64) -> io::Result<&File> {
-        let file = match self.current.take().filter(|(current, _)| *current == number) {
-            Some((_, file)) => file,
-            None => OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .mode(0o600)
-                .open(self.path(number))?,
+        if let Some(current) = self.current.take().filter(|(current, _)| *current == number) {
+            return Ok(&self.current.insert(current).1);
+        }
+        let (path, mut options) = (self.path(number), OpenOptions::new());
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .custom_flags(nix::libc::O_NOFOLLOW);
+        let file = match options.open(&path) {
+            // The stored mode is set again when the file is placed.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                fs::set_permissions(&path, Permissions::from_mode(0o600)).and_then(|()| options.open(&path))
+            }
+            opened => opened,
         };
-        Ok(&self.current.insert((number, file)).1)
+        Ok(&self.current.insert((number, file?)).1)
     }
 }
 

@@ -10,7 +10,7 @@ use outrigger_settings::files::Ignore;
 use super::*;
 
 fn follow(root: &Path) -> Capture {
-    let mut capture = Capture::of_source(root, Ignore::default(), root).unwrap();
+    let mut capture = Capture::of_source(root, Ignore::default()).unwrap();
     store(&mut capture);
     capture
 }
@@ -18,7 +18,7 @@ fn follow(root: &Path) -> Capture {
 /// Returns how many bytes were staged.
 fn store(capture: &mut Capture) -> u64 {
     let (staged, mut cut) = (capture.tree.staged_bytes(), Cut::at(0));
-    while cut.next(&mut capture.tree, &Keys::of("job"), &capture.spool).unwrap().is_some() {}
+    while capture.next_transaction(&mut cut, &Keys::of("job")).unwrap().is_some() {}
     capture.stored();
     staged
 }
@@ -59,7 +59,7 @@ fn renaming_a_directory_stages_one_entry_however_much_it_has() {
     fs::rename(root.path().join("a"), root.path().join("new/a")).unwrap();
     capture.take(u64::MAX, false).unwrap();
     assert!(store(&mut capture) < 500);
-    assert!(capture.paths().contains(&"new/a/b/299".into()) && capture.paths().len() == 303);
+    assert!(capture.paths().any(|path| path == *"new/a/b/299") && capture.paths().count() == 303);
 }
 
 #[test]
@@ -71,7 +71,16 @@ fn only_the_index_beside_a_wal_is_left_out() {
     {
         fs::write(root.path().join(name), content).unwrap();
     }
-    let mut paths = follow(root.path()).paths();
-    paths.sort();
+    let paths: Vec<_> = follow(root.path()).paths().collect();
     assert_eq!(paths, ["a-wal", "b-shm", "c-shm", "c-wal"].map(Path::new));
+}
+
+#[test]
+fn a_source_that_changes_before_it_is_stored_is_refused_by_name() {
+    let root = tempfile::tempdir().unwrap();
+    fs::write(root.path().join("note"), "first").unwrap();
+    let mut capture = Capture::of_source(root.path(), Ignore::default()).unwrap();
+    fs::write(root.path().join("note"), "later").unwrap();
+    let refused = capture.next_transaction(&mut Cut::at(0), &Keys::of("job"));
+    assert!(matches!(refused, Err(CaptureError::Changing(path)) if path == *"note"));
 }

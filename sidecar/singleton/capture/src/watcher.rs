@@ -15,6 +15,17 @@ use outrigger_files::{Changes, Event, Inode, WatchId};
 const BUFFER_BYTES: usize = 64 << 10;
 /// Watches are shared among all processes of a user on the node. Beyond this many files, counting begins anew.
 const MAX_COUNTED: usize = 1024;
+/// The default length of a queue.
+const MAX_NAMED: usize = 16_384;
+
+/// An event of a name in a watched directory.
+#[derive(Debug)]
+pub(crate) struct Named {
+    pub(crate) watch: WatchId,
+    pub(crate) name: Vec<u8>,
+    pub(crate) event: Event,
+    pub(crate) is_directory: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Watcher {
@@ -154,7 +165,32 @@ impl Watcher {
         }
     }
 
-    fn stop_counting(&mut self) {
+    /// Reads the first queue while no program runs. Returns `None` if events are lost, or more keep coming.
+    pub(crate) fn take_named(&mut self) -> Option<Vec<Named>> {
+        let ([first, _], mut named) = (&mut self.queues, Vec::new());
+        while named.len() <= MAX_NAMED {
+            let Ok(events) = first.read_events(&mut self.buffer) else { return Some(named) };
+            for event in events {
+                if event.mask.contains(EventMask::Q_OVERFLOW) {
+                    return None;
+                }
+                named.extend(event.name.map(|name| Named {
+                    watch: event.wd.get_watch_descriptor_id(),
+                    name: name.as_bytes().to_vec(),
+                    event: decode(event.mask, event.cookie),
+                    is_directory: event.mask.contains(EventMask::ISDIR),
+                }));
+            }
+        }
+        None
+    }
+
+    /// Whether a file has had a hard link outside the directory.
+    pub(crate) fn has_linked(&self) -> bool {
+        !self.linked.is_empty()
+    }
+
+    pub(crate) fn stop_counting(&mut self) {
         self.counted.clear();
         for (index, (queue, files)) in self.queues.iter().zip(&mut self.files).enumerate() {
             files.retain(|watch, inode| {

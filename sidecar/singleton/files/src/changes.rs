@@ -11,15 +11,16 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use rangemap::RangeSet;
+use serde::{Deserialize, Serialize};
 
 /// Beyond this many names, the events are dropped, and all directories are listed instead.
-const MAX_NAMES: usize = 400_000;
+const MAX_NAMES: usize = 100_000;
 
 /// An inotify watch descriptor.
 pub type WatchId = i32;
 
 /// Identifies a file while it exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Inode {
     /// `st_dev`.
     pub device: u64,
@@ -47,7 +48,7 @@ pub enum Event {
 }
 
 /// How much of a file must be compared.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Doubt {
     /// Nothing but its entry, unless that shows another size or time.
     #[default]
@@ -70,7 +71,7 @@ impl Doubt {
 }
 
 /// The events of one name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameChanges {
     /// The name may refer to another file than before.
     pub is_relinked: bool,

@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, Stored};
 use crate::record::{Patch, Record};
-use crate::tree::{Spool, Staged, Tree};
+use crate::tree::{Chunk, Spool, Staged, Tree};
 use crate::writer::{Operation, Transaction};
 
 /// The members' default of `--max-txn-ops`, less one for the head. The tests use small transactions, to reach every case.
@@ -52,7 +52,7 @@ impl Cut {
     /// The next transaction. It must succeed before the one after it is sent; if it fails, the tree must be restarted or dropped.
     ///
     /// # Errors
-    /// If the spool fails.
+    /// If the spool fails. The kind is `InvalidData` if it has [read again](Spool::reads_again), and found other bytes.
     pub fn next(
         &mut self,
         tree: &mut Tree,
@@ -92,11 +92,11 @@ impl Cut {
         }
         let cut = tree.head.cut + 1;
         while self.record_bytes < PART_BYTES {
-            if let Some(file) = tree.removed.pop_first() {
+            if let Some((file, ())) = tree.removed.pop_first_in(..) {
                 self.remove_file(tree, keys, file);
                 continue;
             }
-            let Some((id, staged)) = tree.staged.pop_first() else { break };
+            let Some((id, staged)) = tree.staged.pop_first_in(..) else { break };
             let mut record = record_of(tree, id, &staged, spool)?;
             if !staged.is_whole {
                 tree.note_logged(id, cut);
@@ -134,7 +134,7 @@ impl Cut {
             return;
         }
         // One operation deletes all files up to the next one that stays.
-        let next = tree.entries.range(file..).next().map_or(tree.next_file, |(next, _)| *next);
+        let next = tree.entries.first_in(file..).map_or(tree.next_file, |(next, _)| next);
         let first_key =
             |file: u64| keys.name(tree.generation, Key::Chunk { chunk: ChunkId { file, index: 0 }, cut: 0 });
         let end = first_key(next);
@@ -147,7 +147,7 @@ impl Cut {
         self.time = None;
         let cut = tree.head.cut + 1;
         // The log is deleted from its beginning, so a removal outlives the changes that it cancels.
-        let log_start = tree.logged.first().map_or(cut, |(first, _)| *first);
+        let log_start = tree.logged.first_in(..).map_or(cut, |((first, _), ())| first);
         if tree.trim_log(log_start) {
             let [key, end] = [0, log_start].map(|cut| keys.name(tree.generation, Key::Log { cut, part: 0 }));
             self.garbage.push_back(Operation::Delete { key, end });
@@ -175,7 +175,8 @@ impl Cut {
 fn record_of(tree: &Tree, id: ChunkId, staged: &Staged, spool: &impl Spool) -> io::Result<Record> {
     let mut record = Record::default();
     let has_entry = id.index == 0 && (staged.is_whole || staged.has_entry);
-    record.entries.extend(tree.entries.get(&id.file).filter(|_| has_entry).cloned());
+    record.entries.extend(has_entry.then(|| tree.entries.get(&id.file)).flatten());
+    let hashes = spool.reads_again().then(|| tree.hashes.of(id));
     for (index, block) in &staged.blocks {
         let offset = id.offset() + *index as u64 * BLOCK_BYTES + block.skipped;
         let is_continued = |last: &Patch| last.offset + last.data.len() as u64 == offset;
@@ -184,7 +185,12 @@ fn record_of(tree: &Tree, id: ChunkId, staged: &Staged, spool: &impl Spool) -> i
         }
         if let Some(patch) = record.patches.last_mut() {
             patch.length += BLOCK_BYTES - block.skipped;
-            spool.read(block.extent, &mut patch.data)?;
+            let start = patch.data.len();
+            spool.read(id.file, offset, block.extent, &mut patch.data)?;
+            let content = patch.data.get(start..).unwrap_or_default();
+            if hashes.as_ref().is_some_and(|hashes| hashes.get(*index) != tree.hashes.hash(content)) {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
         }
     }
     Ok(record)
@@ -192,7 +198,8 @@ fn record_of(tree: &Tree, id: ChunkId, staged: &Staged, spool: &impl Spool) -> i
 
 impl Patch {
     /// The patch that removes a chunk. No other has this length without any data.
-    pub(crate) const fn clearing(id: ChunkId) -> Self {
+    #[must_use]
+    pub const fn clearing(id: ChunkId) -> Self {
         Self { file: id.file, offset: id.offset(), length: CHUNK_BYTES, data: Vec::new() }
     }
 }
@@ -206,22 +213,25 @@ impl Tree {
     }
 
     pub(crate) fn add_base(&mut self, id: ChunkId, stored: Stored) {
-        self.chunks.entry(id).or_default().base = Some(stored);
+        self.chunks.update(id, |chunk| chunk.base = Some(stored));
         self.count_in(stored);
     }
 
     /// The chunk then needs neither its key nor the log.
     pub(crate) fn take_base(&mut self, id: ChunkId) -> Option<Stored> {
-        let chunk = self.chunks.get_mut(&id)?;
-        if let Some(cut) = chunk.logged.take() {
+        let chunk = self.chunks.get(&id)?;
+        self.chunks.insert(id, Chunk::default());
+        if let Some(cut) = chunk.logged {
             self.logged.remove(&(cut, id));
         }
-        chunk.base.take().inspect(|base| self.count_out(*base))
+        chunk.base.inspect(|base| self.count_out(*base))
     }
 
     pub(crate) fn note_logged(&mut self, id: ChunkId, cut: u64) {
-        let first = *self.chunks.entry(id).or_default().logged.get_or_insert(cut);
-        self.logged.insert((first, id));
+        if self.chunks.get(&id).is_none_or(|chunk| chunk.logged.is_none()) {
+            self.chunks.update(id, |chunk| chunk.logged = Some(cut));
+            self.logged.insert((cut, id), ());
+        }
     }
 
     pub(crate) fn add_record(&mut self, stored: Stored) {
@@ -233,7 +243,7 @@ impl Tree {
     /// Returns whether any of the file's chunks had a key.
     pub(crate) fn drop_file(&mut self, file: u64) -> bool {
         let mut had_keys = false;
-        while let Some(id) = self.chunks.range(ChunkId::all_of(file)).next().map(|(id, _)| *id) {
+        while let Some((id, _)) = self.chunks.first_in(ChunkId::all_of(file)) {
             had_keys |= self.take_base(id).is_some();
             self.chunks.remove(&id);
         }
@@ -241,7 +251,7 @@ impl Tree {
     }
 
     /// Returns whether there were records before this cut.
-    fn trim_log(&mut self, start: u64) -> bool {
+    pub(crate) fn trim_log(&mut self, start: u64) -> bool {
         let count = self.log.len();
         while let Some(oldest) = self.log.front().copied().filter(|oldest| oldest.cut < start) {
             self.log.pop_front();
@@ -251,13 +261,14 @@ impl Tree {
         self.log.len() < count
     }
 
-    const fn count_in(&mut self, stored: Stored) {
+    pub(crate) const fn count_in(&mut self, stored: Stored) {
         self.checksum = self.checksum.wrapping_add(stored.term);
         self.stored_bytes += stored.bytes;
         self.key_count += 1;
+        self.unindexed_bytes += stored.bytes;
     }
 
-    const fn count_out(&mut self, stored: Stored) {
+    pub(crate) const fn count_out(&mut self, stored: Stored) {
         self.checksum = self.checksum.wrapping_sub(stored.term);
         self.stored_bytes -= stored.bytes;
         self.key_count -= 1;

@@ -133,7 +133,7 @@ impl Keys {
 }
 
 /// A chunk of a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChunkId {
     /// The file's number.
     pub file: u64,
@@ -142,12 +142,29 @@ pub struct ChunkId {
 }
 
 impl ChunkId {
-    pub(crate) const fn at(file: u64, offset: u64) -> Self {
+    /// The chunk that has this byte of a file.
+    #[must_use]
+    pub const fn at(file: u64, offset: u64) -> Self {
         Self { file, index: offset / CHUNK_BYTES }
     }
 
-    pub(crate) const fn all_of(file: u64) -> std::ops::Range<Self> {
+    /// All chunks of a file.
+    #[must_use]
+    pub const fn all_of(file: u64) -> std::ops::Range<Self> {
         Self { file, index: 0 }..Self { file, index: u64::MAX }
+    }
+
+    /// The chunks that lie wholly within these bytes of a file.
+    #[must_use]
+    pub fn within(file: u64, range: &std::ops::Range<u64>) -> std::ops::Range<Self> {
+        let first = Self { file, index: range.start.div_ceil(CHUNK_BYTES) };
+        first..Self::at(file, range.end).max(first)
+    }
+
+    /// The next chunk of the file.
+    #[must_use]
+    pub const fn after(self) -> Self {
+        Self { index: self.index + 1, ..self }
     }
 
     /// Its first byte in the file.
@@ -189,7 +206,7 @@ pub(crate) fn hex(text: &str, width: usize) -> Option<u64> {
 }
 
 /// What the writer remembers about a key that is part of the state.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) cut: u64,
     /// What the key adds to the checksum.

@@ -2,16 +2,19 @@
 //!
 //! A *cut* is the state of the directory at one moment. [`Changes`] says what must be read to get it, and [`Names`] says where each file
 //! is. [`Tree`] compares what was read with what is stored, and turns the difference into a [`Cut`]. [`Writer`] guards each transaction
-//! of that cut. [`Loader`] reads a state back, and [`Known`] decides whether a program may start from it.
+//! of that cut. [`Loader`] reads a state back or follows it, and [`Known`] decides whether a program may start from it.
 
 mod changes;
 mod cut;
+mod hashes;
+mod index;
 mod known;
 mod layout;
 mod legacy;
 mod load;
 mod names;
 mod record;
+mod table;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -19,10 +22,13 @@ mod writer;
 
 pub use changes::{Changes, Doubt, Event, Inode, InodeChanges, NameChanges, WatchId};
 pub use cut::Cut;
+pub use hashes::{Hashes, Piece};
+pub use index::Provenance;
 pub use known::{Known, Position, Refusal, Start};
 pub use layout::{ALL_FILES, BLOCK_BYTES, CHUNK_BYTES, ChunkId, FORMAT, Head, Keys, LoadError};
-pub use load::{Loaded, Loader};
+pub use load::{Difference, Loaded, Loader, Read};
 pub use names::Names;
 pub use record::{Entry, Kind, Name, Patch, ROOT};
-pub use tree::{Extent, LimitError, MAX_BYTES, MAX_COUNT, MAX_LINKS, MAX_SIZE, Piece, Spool, Tree};
+pub use table::{Swap, Table, use_swap};
+pub use tree::{Extent, LimitError, MAX_BYTES, MAX_COUNT, MAX_LINKS, MAX_SIZE, Spool, Tree};
 pub use writer::{Condition, Fence, Operation, Superseded, Transaction, Writer};

@@ -1,53 +1,106 @@
-//! Reads a state from the keys of one revision, in their order, without holding more than one value.
+//! Reads a state from the keys of one revision, in their order, without holding more than one value. It can also bring the tree of an
+//! earlier cut up to date, from the keys that were written since.
 //!
 //! Anybody who may write the keys could have changed them, so nothing is trusted until [`Loader::finish`] has succeeded.
 
+mod resume;
+
+use rangemap::RangeSet;
+
+pub use self::resume::Read;
 use crate::cut::Cut;
+use crate::hashes::Hashes;
 use crate::layout::{CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, LoadError, Stored};
 use crate::legacy;
 use crate::names::Names;
 use crate::record::{Entry, Patch, Record};
+use crate::table::Table;
 use crate::tree::{MAX_SIZE, Tree};
 use crate::writer::Operation;
 
 /// A state whose checksum is right.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The entries and the keys. Its head's cut is 0 if nothing is stored. Unless it [is new](Tree::is_new), it must still
-    /// [learn](Tree::learn) the contents.
+    /// The entries and the keys. Its head's cut is 0 if nothing is stored. It lacks the [hashes](Tree::set_hashes).
     pub tree: Tree,
     /// Where the entries are.
     pub names: Names,
     /// Deletes what an interrupted cut has left. It must be carried out before the next cut.
     pub cleanup: Cut,
+    /// How it differs from the state that the loader began with.
+    pub difference: Difference,
 }
 
-/// Reads a state. Its patches, applied in order to empty files, give the contents.
+/// What a loader has changed, beside its patches.
+#[derive(Debug, Default)]
+pub struct Difference {
+    /// The files from this number on are new.
+    pub first_new: u64,
+    /// The former entries of the earlier files that have changed in any way, or were removed.
+    pub previous: Table<u64, Entry>,
+    /// These chunks of earlier files must be filled with zeros before any patch is applied.
+    pub cleared: Table<ChunkId, ()>,
+    /// The files that were removed, including new ones.
+    pub removed: Table<u64, ()>,
+}
+
+/// Reads a state. Its patches, applied in order to the files that it began with, give the contents.
 #[derive(Debug)]
 pub struct Loader {
     keys: Keys,
     has_head: bool,
     tree: Tree,
+    names: Names,
     legacy: legacy::Loader,
     cleanup: Cut,
+    difference: Difference,
     /// The latest key of the current chunk that is not beyond the head, with its value.
     candidate: Option<(ChunkId, u64, Vec<u8>)>,
     patches: Vec<Patch>,
+    /// The cut that it began with.
+    since: u64,
+    /// These chunks are read from their keys again, and for them the log from the cut `log_from` on.
+    stale: RangeSet<ChunkId>,
+    log_from: u64,
+    listing: resume::Listing,
 }
 
 impl Loader {
-    /// `origin` is a random number, which is used if nothing is stored.
+    /// Begins with no files. `origin` is a random number, which is used if nothing is stored.
     #[must_use]
     pub fn new(keys: Keys, origin: u64) -> Self {
         Self {
             keys,
             has_head: false,
             tree: Tree::after(Head::empty(origin)),
+            names: Names::default(),
             legacy: legacy::Loader::default(),
             cleanup: Cut::default(),
+            difference: Difference::default(),
             candidate: None,
             patches: Vec::new(),
+            since: 0,
+            stale: RangeSet::new(),
+            log_from: 0,
+            listing: resume::Listing::default(),
         }
+    }
+
+    /// Takes the hashes of the files that it began with, for whoever applies the patches.
+    pub fn take_hashes(&mut self) -> Hashes {
+        std::mem::take(&mut self.tree.hashes)
+    }
+
+    /// See [`Difference::first_new`].
+    #[must_use]
+    pub const fn first_new(&self) -> u64 {
+        self.difference.first_new
+    }
+
+    /// Whether this is a key of a cut that was not complete.
+    #[must_use]
+    pub fn is_ahead(&self, name: &[u8]) -> bool {
+        self.key_of(name).is_some_and(|key| key.cut() > self.tree.head.cut)
     }
 
     /// Takes the next key under the prefix, and returns the next patches.
@@ -71,7 +124,8 @@ impl Loader {
             return self.legacy.push(&self.tree.head, legacy::Key::parse(rest).ok_or_else(invalid)?, value);
         }
         if let Some(rest) = name.strip_prefix(self.keys.generation(self.tree.generation).as_bytes()) {
-            self.take_key(Key::parse(rest).ok_or_else(invalid)?, value)?;
+            // A key is never written twice, so one that was loaded before has been changed by somebody else.
+            self.take_key(Key::parse(rest).filter(|key| self.is_wanted(*key)).ok_or_else(invalid)?, value)?;
         }
         Ok(std::mem::take(&mut self.patches))
     }
@@ -91,7 +145,6 @@ impl Loader {
             }
         } else {
             self.apply_candidate()?;
-            self.tree.bytes = self.tree.entries.values().map(|entry| entry.size).sum();
             let found = (self.tree.checksum, self.tree.bytes, self.tree.entries.len() as u64);
             if found != (head.checksum, head.bytes, head.count) {
                 return Err(LoadError::Damaged("their checksum is wrong".to_owned()));
@@ -102,8 +155,10 @@ impl Loader {
                 .push_back(Operation::Delete { key, end: self.keys.generation(head.generation) });
         }
         self.cleanup.garbage.append(&mut Cut::before_generation(&head, &self.keys).garbage);
-        let names = Names::of(&self.tree.entries).map_err(LoadError::Damaged)?;
-        Ok((Loaded { tree: self.tree, names, cleanup: self.cleanup }, self.patches))
+        let Self { tree, mut names, cleanup, mut difference, patches, .. } = self;
+        difference.removed.retain(|file, ()| !tree.entries.contains_key(file));
+        names.update(&tree.entries, &difference).map_err(LoadError::Damaged)?;
+        Ok((Loaded { tree, names, cleanup, difference }, patches))
     }
 
     fn take_head(&mut self, head: Head) {
@@ -113,6 +168,18 @@ impl Loader {
             self.tree.generation = head.generation;
             self.tree.next_file = head.next_file;
             self.tree.previous_bytes = 0;
+        }
+    }
+
+    fn key_of(&self, name: &[u8]) -> Option<Key> {
+        name.strip_prefix(self.keys.generation(self.tree.generation).as_bytes()).and_then(Key::parse)
+    }
+
+    /// Whether the tree does not count this key yet.
+    fn is_wanted(&self, key: Key) -> bool {
+        match key {
+            Key::Chunk { chunk, cut } => cut > self.since || self.stale.contains(&chunk),
+            Key::Log { cut, .. } => cut >= self.log_from,
         }
     }
 
@@ -140,55 +207,100 @@ impl Loader {
         Ok(())
     }
 
+    /// Its patch replaces the whole chunk.
     fn apply_candidate(&mut self) -> Result<(), LoadError> {
         let Some((chunk, cut, value)) = self.candidate.take() else { return Ok(()) };
         let key = Key::Chunk { chunk, cut };
+        self.drop_chunk(chunk);
+        self.difference.cleared.remove(&chunk);
         self.tree.add_base(chunk, Stored::new(key, &value));
-        let Record { entries, mut patches, removed: _ } = self.unpack(key, &value)?;
-        self.tree.entries.extend(entries.into_iter().map(|entry| (entry.file, entry)));
-        self.patches.append(&mut patches);
+        let Record { entries, patches, removed: _ } = self.unpack(key, &value)?;
+        entries.into_iter().for_each(|entry| self.put_entry(entry));
+        let mut whole = Patch::clearing(chunk);
+        for Patch { offset, mut data, .. } in patches {
+            if offset == whole.offset {
+                whole.data = data;
+            } else {
+                whole.data.resize((offset % CHUNK_BYTES) as usize, 0);
+                whole.data.append(&mut data);
+            }
+        }
+        self.patches.push(whole);
         Ok(())
     }
 
     fn apply_log(&mut self, cut: u64, Record { entries, patches, removed }: Record) {
         for entry in entries {
             let id = ChunkId { file: entry.file, index: 0 };
-            if self.is_later_than_base(id, cut) {
+            if self.is_due(id, cut) {
                 self.tree.note_logged(id, cut);
-                self.tree.entries.insert(entry.file, entry);
+                self.put_entry(entry);
             }
         }
         for patch in patches {
             let id = ChunkId::at(patch.file, patch.offset);
-            if !self.is_later_than_base(id, cut) {
+            if !self.is_due(id, cut) {
                 continue;
             }
             if patch == Patch::clearing(id) {
                 self.drop_chunk(id);
             } else {
+                self.touch(id.file);
                 self.tree.note_logged(id, cut);
             }
             self.patches.push(patch);
         }
         for file in removed {
-            self.tree.entries.remove(&file);
-            let chunks: Vec<ChunkId> =
-                self.tree.chunks.range(ChunkId::all_of(file)).map(|(id, _)| *id).collect();
-            for id in chunks {
+            self.remove_entry(file);
+            while let Some((id, _)) = self.tree.chunks.first_in(ChunkId::all_of(file)) {
                 self.drop_chunk(id);
             }
         }
     }
 
-    fn is_later_than_base(&self, id: ChunkId, cut: u64) -> bool {
-        self.tree.chunks.get(&id).and_then(|chunk| chunk.base).is_none_or(|base| base.cut < cut)
+    /// Whether the chunk lacks this cut's change.
+    fn is_due(&self, id: ChunkId, cut: u64) -> bool {
+        let base = self.tree.chunks.get(&id).and_then(|chunk| chunk.base);
+        (cut > self.since || self.stale.contains(&id)) && base.is_none_or(|base| base.cut < cut)
+    }
+
+    /// Precedes every change of a file.
+    fn touch(&mut self, file: u64) {
+        let Difference { first_new, previous, removed, .. } = &mut self.difference;
+        if file < *first_new
+            && !previous.contains_key(&file)
+            && !removed.contains_key(&file)
+            && let Some(entry) = self.tree.entries.get(&file)
+        {
+            previous.insert(file, entry);
+        } else if file < *first_new && !previous.contains_key(&file) {
+            // An old record names a file that is gone. Whatever it brings back, a later record removes.
+            removed.insert(file, ());
+        }
+    }
+
+    fn put_entry(&mut self, entry: Entry) {
+        self.touch(entry.file);
+        self.tree.put_entry(entry);
+    }
+
+    fn remove_entry(&mut self, file: u64) {
+        self.touch(file);
+        self.tree.bytes -= self.tree.entries.remove(&file).map_or(0, |old| old.size);
+        self.difference.removed.insert(file, ());
     }
 
     fn drop_chunk(&mut self, id: ChunkId) {
-        if let Some(base) = self.tree.take_base(id) {
+        if let Some(base) = self.forget_chunk(id) {
             self.discard(Key::Chunk { chunk: id, cut: base.cut });
         }
+    }
+
+    fn forget_chunk(&mut self, id: ChunkId) -> Option<Stored> {
+        self.touch(id.file);
+        let base = self.tree.take_base(id);
         self.tree.chunks.remove(&id);
+        base
     }
 
     fn discard(&mut self, key: Key) {

@@ -2,6 +2,7 @@
 //! Buffers, compressed as one LZ4 block.
 
 use prost::{Enumeration, Message};
+use serde::{Deserialize, Serialize};
 
 /// The number of the directory itself, which has no entry.
 pub const ROOT: u64 = 0;
@@ -9,7 +10,7 @@ pub const ROOT: u64 = 0;
 const MAX_RECORD_BYTES: usize = 2 << 20;
 
 /// The type of an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration, Serialize, Deserialize)]
 #[repr(i32)]
 pub enum Kind {
     /// A regular file.
@@ -21,7 +22,7 @@ pub enum Kind {
 }
 
 /// A name in a directory. Since it is no path, renaming a directory changes only that directory's entry.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message, Serialize, Deserialize)]
 pub struct Name {
     /// The directory's number.
     #[prost(uint64, tag = "1")]
@@ -32,7 +33,7 @@ pub struct Name {
 }
 
 /// What is stored about a file, directory or link beside its contents.
-#[derive(Clone, PartialEq, Eq, Message)]
+#[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
 pub struct Entry {
     /// Its number.
     #[prost(uint64, tag = "1")]

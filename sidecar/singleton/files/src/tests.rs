@@ -22,7 +22,7 @@ impl Spool for Vec<u8> {
         Ok(Extent { offset: (self.len() - bytes.len()) as u64, length: bytes.len() })
     }
 
-    fn read(&self, extent: Extent, to: &mut Vec<u8>) -> io::Result<()> {
+    fn read(&self, _: u64, _: u64, extent: Extent, to: &mut Vec<u8>) -> io::Result<()> {
         to.extend_from_slice(&self[extent.offset as usize..][..extent.length]);
         Ok(())
     }
@@ -33,6 +33,7 @@ fn keys() -> Keys {
 }
 
 fn load(keyspace: &Keyspace) -> Result<(Loaded, BTreeMap<u64, Vec<u8>>), LoadError> {
+    table::tests::swap_in_memory();
     let (mut loader, mut patches) = (Loader::new(keys(), 7), Vec::new());
     for (key, value) in keyspace {
         patches.extend(loader.push(key.as_bytes(), value.clone())?);
@@ -46,7 +47,7 @@ fn load(keyspace: &Keyspace) -> Result<(Loaded, BTreeMap<u64, Vec<u8>>), LoadErr
         data.resize(range.len(), 0);
         content[range].copy_from_slice(&data);
     }
-    let sized = |entry: &Entry| {
+    let sized = |entry: Entry| {
         let mut content = contents.remove(&entry.file).unwrap_or_default();
         content.resize(entry.size as usize, 0);
         (entry.file, content)
@@ -57,7 +58,7 @@ fn load(keyspace: &Keyspace) -> Result<(Loaded, BTreeMap<u64, Vec<u8>>), LoadErr
 
 fn state(keyspace: &Keyspace) -> Result<State, LoadError> {
     let (loaded, contents) = load(keyspace)?;
-    Ok(loaded.names.walk(ROOT).into_iter().map(|(path, file)| (path, contents[&file].clone())).collect())
+    Ok(loaded.names.walk().map(|(path, file)| (path, contents[&file].clone())).collect())
 }
 
 /// A writer with a flat directory, whose files are named by their numbers.
@@ -78,7 +79,11 @@ impl Run {
                 continue;
             }
             for (index, data) in (0..).zip(content.chunks(CHUNK)) {
-                run.tree.learn(&Piece { file, range: index * CHUNK_BYTES..(index + 1) * CHUNK_BYTES, data });
+                run.tree.hashes.learn(&Piece {
+                    file,
+                    range: index * CHUNK_BYTES..(index + 1) * CHUNK_BYTES,
+                    data,
+                });
             }
         }
         while run.step(&mut cleanup).is_some() {}
@@ -295,17 +300,13 @@ fn format_1_opens_and_is_converted_wherever_the_writer_dies() {
 #[test]
 fn format_2_opens() {
     let (loaded, contents) = load(&fixture(include_str!("format-2.txt"))).unwrap();
-    let found: BTreeMap<_, _> = loaded
-        .names
-        .walk(ROOT)
-        .into_iter()
-        .map(|(path, file)| (path.to_str().unwrap().to_owned(), file))
-        .collect();
+    let found: BTreeMap<_, _> =
+        loaded.names.walk().map(|(path, file)| (path.to_str().unwrap().to_owned(), file)).collect();
     assert_eq!(found.keys().collect::<Vec<_>>(), ["5", "link", "sub", "sub/key"]);
-    let entry = |path: &str| &loaded.tree.entries()[&found[path]];
+    let entry = |path: &str| loaded.tree.entries().get(&found[path]).unwrap();
     assert_eq!((entry("link").kind(), entry("link").target.as_slice()), (Kind::Link, &b"sub/key"[..]));
     assert_eq!((entry("sub").kind(), entry("sub").mode), (Kind::Directory, 0o750));
-    let Entry { mode, user, group, modified_nanos, .. } = *entry("sub/key");
+    let Entry { mode, user, group, modified_nanos, .. } = entry("sub/key");
     assert_eq!((mode, user, group, modified_nanos), (0o600, 12, 34, Some(1_000_000_000_000_000_000)));
     assert_eq!(contents[&found["sub/key"]], b"secret");
     assert!(contents[&found["5"]] == [vec![1; CHUNK], vec![0; CHUNK], vec![2; 9], b"tail".to_vec()].concat());
@@ -325,7 +326,7 @@ fn no_stored_name_leads_out_of_the_directory() {
         )
     };
     let link = entry(1, Kind::Link, ROOT, "a");
-    assert!(Names::of(&[link.clone(), entry(2, Kind::File, ROOT, "b")].into()).is_ok());
+    assert!(Names::of(&[link.clone(), entry(2, Kind::File, ROOT, "b")].into_iter().collect()).is_ok());
     for other in [
         (ROOT, ".."),
         (ROOT, "b/c"),
@@ -336,12 +337,16 @@ fn no_stored_name_leads_out_of_the_directory() {
         (2, "itself"),
     ] {
         assert!(
-            Names::of(&[link.clone(), entry(2, Kind::Directory, other.0, other.1)].into()).is_err(),
+            Names::of(&[link.clone(), entry(2, Kind::Directory, other.0, other.1)].into_iter().collect())
+                .is_err(),
             "{other:?}"
         );
     }
     assert!(
-        Names::of(&[entry(1, Kind::Directory, 2, "a"), entry(2, Kind::Directory, 1, "b")].into()).is_err()
+        Names::of(
+            &[entry(1, Kind::Directory, 2, "a"), entry(2, Kind::Directory, 1, "b")].into_iter().collect()
+        )
+        .is_err()
     );
 }
 

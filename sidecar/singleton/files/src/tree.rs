@@ -3,21 +3,23 @@
 //! A block's hash always describes the bytes that are stored or staged for it. So comparing a file with the tree is right at any time,
 //! and losing track of a change costs time, never data.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use prost::Message as _;
+use serde::{Deserialize, Serialize};
 
+use crate::hashes::{Blocks, Hashes, Piece, trim};
 use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Head, KEY_BYTES, Stored};
 use crate::record::Entry;
+use crate::table::Table;
 
-/// The size of all files together, without their holes. A failover writes them all.
-pub const MAX_BYTES: u64 = 2 << 30;
+/// The size of all files together, in whole blocks and without their holes. A million files that have 20 GiB fit.
+pub const MAX_BYTES: u64 = 25 << 30;
 /// The number of files, directories and links.
-pub const MAX_COUNT: u64 = 100_000;
+pub const MAX_COUNT: u64 = 1_250_000;
 /// The length of one file, with its holes.
 pub const MAX_SIZE: u64 = 1 << 40;
 /// The names of one file. Its entry must fit into a transaction.
@@ -34,7 +36,7 @@ const BLOCKS: usize = (CHUNK_BYTES / BLOCK_BYTES) as usize;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitError {
     /// See [`MAX_BYTES`].
-    #[error("the files take {} MiB, over the limit of 2 GiB, and the largest is {largest:?}: remove or ignore some", bytes.div_ceil(1 << 20))]
+    #[error("the files take {} MiB, over the limit of 25 GiB, and the largest is {largest:?}: remove or ignore some", bytes.div_ceil(1 << 20))]
     Bytes {
         /// The size that was found.
         bytes: u64,
@@ -64,7 +66,7 @@ pub enum LimitError {
 }
 
 /// The place of some bytes in a [`Spool`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
     /// Its first byte.
     pub offset: u64,
@@ -80,38 +82,21 @@ pub trait Spool {
     /// If there is no room.
     fn keep(&mut self, bytes: &[u8]) -> io::Result<Extent>;
 
-    /// Appends bytes that were kept to `to`.
+    /// Appends bytes that were kept to `to`. They are those of a file from this offset on.
     ///
     /// # Errors
     /// If they cannot be read.
-    fn read(&self, extent: Extent, to: &mut Vec<u8>) -> io::Result<()>;
-}
+    fn read(&self, file: u64, offset: u64, extent: Extent, to: &mut Vec<u8>) -> io::Result<()>;
 
-/// Whole blocks of a file, within one chunk.
-#[derive(Clone, Debug)]
-pub struct Piece<'a> {
-    /// The file's number.
-    pub file: u64,
-    /// Where they are in the file.
-    pub range: Range<u64>,
-    /// Their bytes. The rest of the range is zeros.
-    pub data: &'a [u8],
-}
-
-impl Piece<'_> {
-    /// Each block's index in the chunk, and its bytes without the zeros at its end.
-    fn blocks(&self) -> impl Iterator<Item = (usize, &[u8])> {
-        let first = (self.range.start % CHUNK_BYTES / BLOCK_BYTES) as usize;
-        let count = ((self.range.end - self.range.start) / BLOCK_BYTES) as usize;
-        let contents = self.data.chunks(BLOCK_BYTES as usize).map(trim).chain(std::iter::repeat(&[][..]));
-        (first..first + count).zip(contents)
+    /// Whether it keeps nothing, and reads the file itself again. What it returns is then compared with the hashes.
+    fn reads_again(&self) -> bool {
+        false
     }
 }
 
-#[derive(Clone, Debug, Default)]
+/// The keys that have a chunk.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Chunk {
-    /// One for each block, and 0 for a block of zeros.
-    hashes: Vec<u64>,
     /// Its key, unless only the log has it.
     pub(crate) base: Option<Stored>,
     /// The first cut after `base` whose record changes it.
@@ -119,13 +104,13 @@ pub(crate) struct Chunk {
 }
 
 /// A block from its byte `skipped` on.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Block {
     pub(crate) skipped: u64,
     pub(crate) extent: Extent,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Staged {
     /// The blocks replace the chunk's key. Otherwise they go into the log.
     pub(crate) is_whole: bool,
@@ -134,19 +119,22 @@ pub(crate) struct Staged {
 }
 
 /// The stored state, and the changes since.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Tree {
     pub(crate) head: Head,
     /// It differs from the head's until the first cut of a new generation is stored.
     pub(crate) generation: u64,
     pub(crate) next_file: u64,
     /// The latest entries, stored or staged.
-    pub(crate) entries: BTreeMap<u64, Entry>,
-    pub(crate) chunks: BTreeMap<ChunkId, Chunk>,
-    pub(crate) staged: BTreeMap<ChunkId, Staged>,
-    pub(crate) removed: BTreeSet<u64>,
+    pub(crate) entries: Table<u64, Entry>,
+    pub(crate) chunks: Table<ChunkId, Chunk>,
+    /// Those of the latest contents, stored or staged.
+    pub(crate) hashes: Hashes,
+    /// Its rows are large, and mostly used in order.
+    pub(crate) staged: Table<ChunkId, Staged, 16>,
+    pub(crate) removed: Table<u64, ()>,
     /// The chunks that need the log, by their first cut in it.
-    pub(crate) logged: BTreeSet<(u64, ChunkId)>,
+    pub(crate) logged: Table<(u64, ChunkId), ()>,
     pub(crate) log: VecDeque<Stored>,
     pub(crate) log_bytes: u64,
     /// The sums over the keys of the generation.
@@ -157,10 +145,9 @@ pub struct Tree {
     pub(crate) previous_bytes: u64,
     /// The sum of the entries' sizes.
     pub(crate) bytes: u64,
-    /// The number of blocks that are not zeros.
-    data_blocks: u64,
-    /// Its key is secret, so clients that choose the contents cannot make a change look like none.
-    hasher: RandomState,
+    /// The size of the last [index](crate::index), and that of the keys since.
+    pub(crate) index_bytes: u64,
+    pub(crate) unindexed_bytes: u64,
 }
 
 impl Tree {
@@ -183,7 +170,7 @@ impl Tree {
     pub fn restart(&mut self) {
         let old = std::mem::take(self);
         *self = Self { next_file: old.next_file, ..Self::after(old.head) };
-        for entry in old.entries.into_values() {
+        for entry in old.entries.values() {
             self.set_entry(entry);
         }
     }
@@ -208,14 +195,14 @@ impl Tree {
 
     /// The latest entries, by their numbers.
     #[must_use]
-    pub const fn entries(&self) -> &BTreeMap<u64, Entry> {
+    pub const fn entries(&self) -> &Table<u64, Entry> {
         &self.entries
     }
 
     /// The size of the latest files, without their blocks of zeros.
     #[must_use]
     pub const fn data_bytes(&self) -> u64 {
-        self.data_blocks * BLOCK_BYTES
+        self.hashes.count * BLOCK_BYTES
     }
 
     /// How many keys the stored generation has.
@@ -233,18 +220,27 @@ impl Tree {
     /// An upper bound of what the quota counts for the staged changes.
     #[must_use]
     pub fn staged_bytes(&self) -> u64 {
-        let of_chunk = |(id, staged): (&ChunkId, &Staged)| {
-            let entry = self.entries.get(&id.file).filter(|_| id.index == 0).map_or(0, Entry::encoded_len);
+        let of_chunk = |(id, staged): (ChunkId, Staged)| {
+            let entry = (id.index == 0)
+                .then(|| self.entries.get(&id.file))
+                .flatten()
+                .map_or(0, |it| it.encoded_len());
             let blocks: usize = staged.blocks.values().map(|block| block.extent.length + PATCH_BYTES).sum();
             (entry + blocks) as u64 + KEY_BYTES
         };
-        self.staged.iter().map(of_chunk).sum()
+        self.staged.rows().map(of_chunk).sum()
     }
 
     /// Whether the latest files are smaller or fewer than the stored ones.
     #[must_use]
     pub fn has_shrunk(&self) -> bool {
         self.bytes < self.head.bytes || (self.entries.len() as u64) < self.head.count
+    }
+
+    /// The numbers that entries have had so far.
+    #[must_use]
+    pub const fn numbers(&self) -> Range<u64> {
+        0..self.next_file
     }
 
     /// The number for a new entry.
@@ -256,48 +252,46 @@ impl Tree {
     /// Sets a file's entry, after its contents are staged. If it has shrunk, they must include the rest of its last chunk.
     pub fn set_entry(&mut self, entry: Entry) {
         let file = entry.file;
-        if self.entries.get(&file) == Some(&entry) {
+        if self.entries.get(&file).as_ref() == Some(&entry) {
             return;
         }
         self.clear(file, entry.size.next_multiple_of(CHUNK_BYTES).max(CHUNK_BYTES)..u64::MAX);
-        self.bytes += entry.size;
-        self.bytes -= self.entries.insert(file, entry).map_or(0, |old| old.size);
-        self.staged_mut(ChunkId { file, index: 0 }).has_entry = true;
+        self.put_entry(entry);
+        self.change_staged(ChunkId { file, index: 0 }, |staged| staged.has_entry = true);
     }
 
     /// Removes a file, or an empty directory.
     pub fn remove(&mut self, file: u64) {
         self.bytes -= self.entries.remove(&file).map_or(0, |old| old.size);
-        for (id, chunk) in self.chunks.range_mut(ChunkId::all_of(file)) {
-            self.data_blocks -= chunk.data_blocks();
-            chunk.hashes = Vec::new();
-            self.staged.remove(id);
-        }
-        self.removed.insert(file);
+        while self.hashes.clear_first(ChunkId::all_of(file)).is_some() {}
+        while self.staged.pop_first_in(ChunkId::all_of(file)).is_some() {}
+        self.removed.insert(file, ());
     }
 
     /// Stages zeros for the chunks that lie wholly within a range. Returns whether that is a change.
     pub fn clear(&mut self, file: u64, range: Range<u64>) -> bool {
-        let first = ChunkId { file, index: range.start.div_ceil(CHUNK_BYTES) };
         let mut has_changed = false;
-        for (id, chunk) in self.chunks.range_mut(first..ChunkId::at(file, range.end).max(first)) {
-            has_changed |= chunk.data_blocks() > 0;
+        for (id, _) in self.chunks.range(ChunkId::within(file, &range)) {
+            let had_data = self.hashes.set(id, Blocks::default());
+            has_changed |= had_data;
             // The first chunk keeps its key for the entry, so it need not be written again.
-            if chunk.data_blocks() > 0 || id.index > 0 {
-                self.staged.insert(*id, Staged { is_whole: true, ..Staged::default() });
+            if had_data || id.index > 0 {
+                self.staged.insert(id, Staged { is_whole: true, ..Staged::default() });
             }
-            self.data_blocks -= chunk.data_blocks();
-            chunk.hashes = Vec::new();
         }
         has_changed
     }
 
-    /// Takes note of bytes that are stored already.
-    pub fn learn(&mut self, piece: &Piece<'_>) {
-        let id = ChunkId::at(piece.file, piece.range.start);
-        for (index, content) in piece.blocks() {
-            self.set_hash(id, index, self.hash(content));
+    /// Gives a loaded tree the hashes of its contents. A [new](Self::is_new) one has no use for them, because it stores everything.
+    pub fn set_hashes(&mut self, hashes: Hashes) {
+        if !self.is_new() {
+            self.hashes = hashes;
         }
+    }
+
+    /// The entries, and the hashes for comparing their contents.
+    pub const fn entries_and_hashes(&mut self) -> (&Table<u64, Entry>, &mut Hashes) {
+        (&self.entries, &mut self.hashes)
     }
 
     /// Stages the blocks that differ, and returns whether there are any. With `is_fold`, the piece is a chunk that must leave the log.
@@ -305,10 +299,10 @@ impl Tree {
     /// # Errors
     /// If the spool fails. The piece can then be staged again.
     pub fn stage(&mut self, piece: &Piece<'_>, is_fold: bool, spool: &mut impl Spool) -> io::Result<bool> {
-        let id = ChunkId::at(piece.file, piece.range.start);
-        let old = self.chunks.get(&id);
-        let old_hash = |index: usize| old.and_then(|chunk| chunk.hashes.get(index).copied()).unwrap_or(0);
-        let hashed = piece.blocks().map(|(index, content)| (index, content, self.hash(content)));
+        let id = piece.chunk();
+        let mut hashes = self.hashes.of(id);
+        let old_hash = |index: usize| hashes.get(index);
+        let hashed = piece.blocks().map(|(index, content)| (index, content, self.hashes.hash(content)));
         let hashed: Vec<(usize, &[u8], u64)> = hashed.collect();
         let changed = hashed.iter().filter(|(index, _, hash)| *hash != old_hash(*index)).count();
         let is_whole = hashed.len() == BLOCKS && (is_fold || changed >= BLOCKS / 2);
@@ -324,25 +318,29 @@ impl Tree {
             }
             // An append stores only what it adds to the last block.
             let length = old_size.saturating_sub(id.offset() + index as u64 * BLOCK_BYTES) as usize;
-            let is_first = !is_whole && earlier.is_none_or(|staged| !staged.blocks.contains_key(&index));
-            let kept =
-                content.get(..length).filter(|kept| is_first && self.hash(trim(kept)) == old_hash(index));
+            let is_first =
+                !is_whole && earlier.as_ref().is_none_or(|staged| !staged.blocks.contains_key(&index));
+            let kept = content
+                .get(..length)
+                .filter(|kept| is_first && self.hashes.hash(trim(kept)) == old_hash(index));
             let skipped = kept.map_or(0, <[u8]>::len);
             let extent = spool.keep(content.get(skipped..).unwrap_or_default())?;
             blocks.push((index, hash, Block { skipped: skipped as u64, extent }));
         }
-        if is_whole {
-            *self.staged_mut(id) = Staged { is_whole, ..Staged::default() };
-        }
-        for (index, hash, block) in blocks {
-            self.set_hash(id, index, hash);
-            let staged = self.staged_mut(id);
-            if staged.is_whole && hash == 0 {
-                staged.blocks.remove(&index);
-            } else {
-                staged.blocks.insert(index, block);
+        self.change_staged(id, |staged| {
+            if is_whole {
+                *staged = Staged { is_whole, ..Staged::default() };
             }
-        }
+            for (index, hash, block) in blocks {
+                hashes.set(index, hash);
+                if staged.is_whole && hash == 0 {
+                    staged.blocks.remove(&index);
+                } else {
+                    staged.blocks.insert(index, block);
+                }
+            }
+        });
+        self.hashes.set(id, hashes);
         Ok(changed > 0)
     }
 
@@ -355,49 +353,27 @@ impl Tree {
         if self.log_bytes + self.log.len() as u64 * RECORD_WEIGHT <= limit {
             return Vec::new();
         }
-        let is_added = |(id, staged): &(&ChunkId, &Staged)| {
+        let is_added = |(id, staged): &(ChunkId, Staged)| {
             !staged.is_whole && self.chunks.get(id).is_none_or(|chunk| chunk.logged.is_none())
         };
-        let count = self.staged.iter().filter(is_added).count() + 2;
-        let oldest = self.logged.iter().map(|(_, id)| *id);
+        let count = self.staged.rows().filter(is_added).count() + 2;
+        let oldest = self.logged.keys().map(|(_, id)| id);
         oldest.take(count).filter(|id| self.entries.contains_key(&id.file)).collect()
     }
 
-    fn staged_mut(&mut self, id: ChunkId) -> &mut Staged {
+    pub(crate) fn put_entry(&mut self, entry: Entry) {
+        self.bytes += entry.size;
+        self.bytes -= self.entries.insert(entry.file, entry).map_or(0, |old| old.size);
+    }
+
+    fn change_staged(&mut self, id: ChunkId, change: impl FnOnce(&mut Staged)) {
         let is_whole = self.is_new();
-        self.chunks.entry(id).or_default();
-        self.staged.entry(id).or_insert(Staged { is_whole, ..Staged::default() })
-    }
-
-    fn hash(&self, content: &[u8]) -> u64 {
-        if content.is_empty() { 0 } else { self.hasher.hash_one(content).max(1) }
-    }
-
-    fn set_hash(&mut self, id: ChunkId, index: usize, hash: u64) {
-        if hash != 0 {
-            let hashes = &mut self.chunks.entry(id).or_default().hashes;
-            hashes.resize(hashes.len().max(index + 1), 0);
+        if !self.chunks.contains_key(&id) {
+            self.chunks.insert(id, Chunk::default());
         }
-        if let Some(old) = self.chunks.get_mut(&id).and_then(|chunk| chunk.hashes.get_mut(index)) {
-            self.data_blocks += u64::from(hash != 0);
-            self.data_blocks -= u64::from(std::mem::replace(old, hash) != 0);
-        }
+        self.staged.update(id, |staged| {
+            staged.is_whole |= is_whole;
+            change(staged);
+        });
     }
-}
-
-impl Chunk {
-    fn data_blocks(&self) -> u64 {
-        self.hashes.iter().filter(|hash| **hash != 0).count() as u64
-    }
-}
-
-/// Removes the zeros at the end.
-fn trim(mut bytes: &[u8]) -> &[u8] {
-    while let Some((rest, [0, 0, 0, 0, 0, 0, 0, 0])) = bytes.split_last_chunk() {
-        bytes = rest;
-    }
-    while let [rest @ .., 0] = bytes {
-        bytes = rest;
-    }
-    bytes
 }

@@ -1,14 +1,10 @@
-//! What a candidate keeps between its runs, and what it does as a standby.
+//! What a candidate keeps between its runs.
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use outrigger_capture::{Directory, Monitor, check_filter};
-use outrigger_files::{FORMAT, Head, Operation, Position};
+use outrigger_capture::{Directory, Mirror, Monitor, check_filter};
 use outrigger_gate::Route;
-use outrigger_proto::etcdserverpb as pb;
 use outrigger_settings::files::Ignore;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,10 +12,7 @@ use tokio::sync::Notify;
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
 use crate::status::Status;
-use crate::store::{Store, is_earlier, request_of};
-
-/// How often a standby reads the head.
-const OBSERVE_INTERVAL: Duration = Duration::from_secs(1);
+use crate::store::Store;
 
 /// What is stored, and how.
 #[derive(Clone, Debug)]
@@ -59,7 +52,9 @@ pub struct Files<K> {
     /// Wakes the thread that stores the changes.
     pub(crate) wanted: Arc<Notify>,
     /// The next run's monitor. A node has few inotify instances, and a standby must not find that out only at the failover.
-    spare: Mutex<Option<Arc<Monitor>>>,
+    pub(crate) spare: Mutex<Option<Arc<Monitor>>>,
+    /// What the directory has. Its lock entitles the standby's thread or a beginning run to change the directory.
+    pub(crate) mirror: tokio::sync::Mutex<Option<Mirror>>,
 }
 
 impl<K: Keyspace> Files<K> {
@@ -79,61 +74,17 @@ impl<K: Keyspace> Files<K> {
             options,
             wanted: Arc::default(),
             spare: Mutex::default(),
+            mirror: tokio::sync::Mutex::default(),
         };
-        files.keep_spare()?;
+        files.next_monitor()?;
         Ok(Arc::new(files))
     }
 
-    /// Remembers that files are stored, so that this candidate will not start without them. A failure is left to the campaign to report.
-    pub async fn observe_once(&self) {
-        drop(self.observe(&mut self.store.clone()).await);
-    }
-
-    /// Does that for as long as this candidate stands by.
-    pub async fn keep_observing(&self) -> Infallible {
-        let mut store = self.store.clone();
-        loop {
-            tokio::time::sleep(OBSERVE_INTERVAL).await;
-            if !self.status.is_leading() {
-                drop(self.observe(&mut store).await);
-            }
-        }
-    }
-
-    pub(crate) fn take_monitor(&self) -> Result<Arc<Monitor>, FilesError> {
-        self.spare.lock().take().map_or_else(|| self.new_monitor(), Ok)
-    }
-
-    fn keep_spare(&self) -> Result<(), FilesError> {
-        let monitor = self.take_monitor()?;
-        *self.spare.lock() = Some(monitor);
-        Ok(())
-    }
-
-    fn new_monitor(&self) -> Result<Arc<Monitor>, FilesError> {
-        let wanted = Arc::clone(&self.wanted);
-        Ok(self.directory.monitor(Box::new(move || wanted.notify_one()))?)
-    }
-
-    async fn observe(&self, store: &mut Store<K>) -> Result<(), FilesError> {
-        let request = pb::RangeRequest { key: store.keys.head().into(), ..Default::default() };
-        let found = store.range(request, &mut Err).await?;
-        let Some(head) = found.kvs.first() else { return Ok(()) };
-        let Head { format, origin, cut, .. } = Head::parse(&head.value)?;
-        let cluster = found.header.map_or(0, |header| header.cluster_id);
-        self.directory.remember(|known| known.after_seeing(Position { cluster, origin, cut }))?;
-        // A wrapper of an earlier release cannot start the program on these files, and would keep the leadership for ever.
-        if format == FORMAT
-            && let Some(leader) =
-                store.candidates(&mut Err).await?.kvs.first().filter(|leader| is_earlier(leader))
-        {
-            let key = String::from_utf8_lossy(&leader.key).into_owned();
-            (self.options.log)(&format!(
-                "{key} is of an earlier release, which cannot read the files: sending it to the back of the queue"
-            ));
-            let success = vec![request_of(Operation::Delete { key, end: String::new() })];
-            store.keyspace.txn(pb::TxnRequest { success, ..Default::default() }).await?;
-        }
-        self.keep_spare()
+    /// The monitor that the standby watches the directory with, and that the next run will have.
+    pub(crate) fn next_monitor(&self) -> Result<Arc<Monitor>, FilesError> {
+        let (mut spare, wanted) = (self.spare.lock(), Arc::clone(&self.wanted));
+        let monitor =
+            spare.take().map_or_else(|| self.directory.monitor(Box::new(move || wanted.notify_one())), Ok)?;
+        Ok(Arc::clone(spare.insert(monitor)))
     }
 }

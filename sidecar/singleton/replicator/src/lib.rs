@@ -1,11 +1,12 @@
 //! Stores a singleton's files in the cluster (docs/internals/adr/0029-singleton-files.md).
 //!
-//! [`Files`] is what a candidate keeps between its runs. Each run has a [`Session`] with two threads: one stores the changes, and the
+//! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a [`Session`] with two threads: one stores the changes, and the
 //! other is the gate. [`import`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
 
 mod candidate;
 mod download;
 mod error;
+mod follow;
 mod import;
 mod keyspace;
 mod owner;
@@ -13,8 +14,11 @@ mod prepare;
 mod quota;
 mod replicate;
 mod session;
+mod standby;
 mod status;
 mod store;
+#[cfg(test)]
+mod tests;
 
 pub use candidate::{Files, Options};
 pub use download::{Download, Downloaded};

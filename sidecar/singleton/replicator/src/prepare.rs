@@ -1,45 +1,51 @@
 //! Brings the directory to the stored state before the program starts, or finds that it must not start.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_files::{FORMAT, Head, Known, Loaded, Position, Refusal, Start};
-use outrigger_proto::etcdserverpb as pb;
+use outrigger_capture::{Mirror, Monitor};
+use outrigger_files::{FORMAT, Head, Refusal};
 use outrigger_settings::singleton::ELECTION;
 use tokio::time::sleep;
 
 use crate::candidate::Files;
-use crate::download::Downloaded;
 use crate::error::{Failure, FilesError};
+use crate::follow::Follower;
 use crate::keyspace::Keyspace;
 use crate::owner::foreign_files;
-use crate::store::Store;
+use crate::store::{OnFailure, Store};
 
 const IMPORT_PAUSE: Duration = Duration::from_millis(200);
 /// Damaged files are read again only when their head has changed, or after this time.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(60);
+/// A process that keeps changing the directory cannot keep the program from starting. After this many repairs, its changes are stored.
+const MAX_REPAIRS: u32 = 2;
 
 /// The state that the directory has.
 pub(crate) struct Prepared {
-    pub(crate) loaded: Loaded,
+    pub(crate) mirror: Mirror,
     pub(crate) head_revision: i64,
-    pub(crate) cluster: u64,
     /// The stored paths that `ignore` excludes now.
     pub(crate) dropped: Vec<PathBuf>,
 }
 
 impl<K: Keyspace> Files<K> {
     /// If the stored files are missing or damaged, this candidate keeps the leadership and says why. Another one might start without them.
-    pub(crate) async fn prepare(&self, store: &mut Store<K>) -> Result<Prepared, FilesError> {
+    pub(crate) async fn prepare(
+        &self,
+        store: &mut Store<K>,
+        monitor: &Arc<Monitor>,
+    ) -> Result<Prepared, FilesError> {
         let mut on_failure = |failure: Failure| {
             self.status
                 .failed(&format!("the program is not started, because its files cannot be read: {failure}"));
             Ok(())
         };
+        let mut mirror = self.mirror.lock().await;
         loop {
-            let request = pb::RangeRequest { key: store.keys.head().into(), ..Default::default() };
-            let mut found = store.range(request, &mut on_failure).await?;
-            let (head, cluster) = (found.kvs.pop(), found.header.map_or(0, |header| header.cluster_id));
+            let moment = store.moment(0, &mut on_failure).await?;
+            let head = moment.head.clone();
             if store.get(store.keys.import(), &mut on_failure).await?.is_some() {
                 self.status.block("the program starts when the running import has finished");
                 sleep(IMPORT_PAUSE).await;
@@ -61,10 +67,8 @@ impl<K: Keyspace> Files<K> {
                 continue;
             }
             store.claim(&mut on_failure).await?;
-            let downloaded = store.download(0, self.directory.root(), &mut on_failure).await;
-            match downloaded
-                .and_then(|(downloaded, head_revision)| self.place(downloaded, head_revision, cluster))
-            {
+            let follower = Follower { files: self, store, monitor: Arc::clone(monitor), moment };
+            match self.take_over(follower, mirror.take(), &mut on_failure).await {
                 Ok(Some(prepared)) => return Ok(prepared),
                 Ok(None) => {}
                 Err(error @ FilesError::Refused { refusal: Refusal::Other, .. }) => return Err(error),
@@ -84,19 +88,17 @@ impl<K: Keyspace> Files<K> {
     }
 
     /// Returns `None` if an import is awaited.
-    fn place(
+    async fn take_over(
         &self,
-        downloaded: Downloaded,
-        head_revision: i64,
-        cluster: u64,
+        mut follower: Follower<'_, K>,
+        mut earlier: Option<Mirror>,
+        on_failure: OnFailure<'_>,
     ) -> Result<Option<Prepared>, FilesError> {
-        let Downloaded { mut loaded, staging } = downloaded;
-        let Head { origin, cut, .. } = *loaded.tree.head();
-        let stored = Position { cluster, origin, cut };
-        let refused =
-            |refusal: Refusal| FilesError::Refused { path: self.directory.root().to_owned(), refusal };
-        let start = self.directory.known().start(stored).map_err(refused)?;
-        if start == Start::AsItIs && self.options.waits_for_import {
+        let warn = |doubt: String| (self.options.log)(&format!("warning: {doubt}"));
+        earlier.as_mut().and_then(Mirror::check).map(warn);
+        let mut mirror = follower.catch_up(earlier, false, on_failure).await?;
+        let Head { cut, generation, .. } = *mirror.tree.head();
+        if cut == 0 && self.options.waits_for_import {
             let election = &self.options.election;
             let flag = if election == ELECTION { String::new() } else { format!(" --election {election:?}") };
             self.status.block(&format!(
@@ -104,20 +106,23 @@ impl<K: Keyspace> Files<K> {
             ));
             return Ok(None);
         }
-        let held = Known { held: Some(origin), latest: Some(stored) };
-        // If this process dies meanwhile, the next one must accept the directory, but must still set the remaining files aside.
-        if start == Start::Replace {
-            self.directory.remember(|_| held)?;
+        // The previous leader may have left garbage, or another client deleted keys. Only a listing shows which.
+        let has_unfinished_cut = mirror.provenance.next_revision <= follower.moment.revision;
+        if !mirror.tree.is_new()
+            && (has_unfinished_cut
+                || follower.store.count(generation, on_failure).await? != mirror.tree.key_count())
+        {
+            mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }
-        if start != Start::AsItIs {
-            if let Some(aside) = self.directory.place(staging, &mut loaded, start == Start::SetAside)? {
-                (self.options.log)(&format!(
-                    "the stored files are of a restore or an import, so those of the previous run are kept in {aside:?}: remove that once \
-                     it is not needed"
-                ));
-            }
-            self.directory.remember(|_| held)?;
+        for repairs in 0.. {
+            let Some(doubt) = mirror.check().filter(|_| repairs < MAX_REPAIRS) else { break };
+            warn(doubt);
+            mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }
-        Ok(Some(Prepared { dropped: self.directory.newly_ignored(&loaded), loaded, head_revision, cluster }))
+        Ok(Some(Prepared {
+            dropped: mirror.prepare_run()?,
+            mirror,
+            head_revision: follower.moment.head_revision(),
+        }))
     }
 }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outrigger_capture::{Capture, CaptureError, Monitor, is_planted};
-use outrigger_files::{Cut, Fence, Head, Known, Loaded, Operation, Position, Transaction, Writer};
-use outrigger_proto::etcdserverpb as pb;
+use outrigger_files::{Cut, Fence, Head, Known, Operation, Position, Provenance, Transaction, Writer};
 use outrigger_settings::files::Upgrade;
 use tokio::time::{sleep, timeout};
 
@@ -18,7 +17,7 @@ use crate::error::{Failure, FilesError};
 use crate::keyspace::Keyspace;
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
-use crate::store::{Store, below, is_earlier, name_of};
+use crate::store::{Store, is_earlier, name_of};
 use crate::unix_time;
 
 /// How soon a change is stored if no output waits for it.
@@ -33,7 +32,7 @@ const BLOCKED_PAUSE: Duration = Duration::from_secs(1);
 /// How many changes of the program's version are remembered.
 const MAX_UPGRADES: usize = 8;
 
-pub(crate) struct Replicator<'a, K> {
+pub(crate) struct Replicator<'a, K: Keyspace> {
     files: &'a Files<K>,
     monitor: Arc<Monitor>,
     store: Store<K>,
@@ -54,14 +53,14 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         fence: Fence,
     ) -> Result<Self, FilesError> {
         let mut store = files.store.clone();
-        let Prepared { loaded, head_revision, cluster, dropped } = files.prepare(&mut store).await?;
-        let Loaded { tree, names, mut cleanup } = loaded;
+        let Prepared { mut mirror, head_revision, dropped } = files.prepare(&mut store, &monitor).await?;
+        let (cluster, mut cleanup) = (mirror.provenance.cluster, std::mem::take(&mut mirror.cleanup));
         files.status.progressed();
         let mut replicator = Self {
             files,
             quota: store.keyspace.quota().await.unwrap_or(u64::MAX),
             writer: Writer::new(store.keys.clone(), fence.clone(), head_revision),
-            capture: Capture::new(Arc::clone(&monitor), tree, names),
+            capture: Capture::new(mirror),
             monitor,
             store,
             fence,
@@ -122,7 +121,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     }
 
     /// Stores all changes so far, and releases the output that has waited for them.
-    async fn store_changes(&mut self, audits: bool) -> Result<(), FilesError> {
+    pub(crate) async fn store_changes(&mut self, audits: bool) -> Result<(), FilesError> {
         loop {
             match self.take_cut(audits).await {
                 Ok(()) => break,
@@ -155,7 +154,15 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         self.capture.stored();
         self.files.status.progressed();
         // The garbage is deleted while the output is on its way.
-        self.advance(&mut cut).await
+        self.advance(&mut cut).await?;
+        let provenance = self.provenance();
+        self.files.directory.keep_index(&mut self.capture.tree, provenance);
+        Ok(())
+    }
+
+    /// It is right while no cut is under way.
+    const fn provenance(&self) -> Provenance {
+        Provenance { cluster: self.cluster, next_revision: self.writer.head_revision() + 1 }
     }
 
     async fn take_cut(&mut self, audits: bool) -> Result<(), FilesError> {
@@ -200,17 +207,13 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             tree.needed_bytes(),
             self.quota,
         );
-        let request = pb::RangeRequest {
-            count_only: true,
-            ..below(&self.store.keys.generation(tree.head().generation))
-        };
-        let Ok(counted) = self.store.range(request, &mut Err).await else { return Ok(()) };
+        let Ok(count) = self.store.count(tree.head().generation, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {
             return Ok(());
         }
         // If another client has deleted the mark, the next run would wait for an import.
         drop(self.store.claim(&mut Err).await);
-        if counted.count.unsigned_abs() != self.capture.tree.key_count() {
+        if count != self.capture.tree.key_count() {
             return self.store_again().await;
         }
         let on_failure = &mut report_to(&self.files.status);
@@ -258,10 +261,17 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     }
 }
 
-impl<K> Drop for Replicator<'_, K> {
+impl<K: Keyspace> Drop for Replicator<'_, K> {
     fn drop(&mut self) {
         // Without the marks, the next start would refuse the directory, and says so.
         drop(self.files.directory.repair_marks());
+        // A monitor serves one run.
+        self.files.spare.lock().take();
+        let mirror =
+            self.files.next_monitor().ok().and_then(|next| self.capture.retire(next, self.provenance()));
+        if let Ok(mut kept) = self.files.mirror.try_lock() {
+            *kept = mirror;
+        }
     }
 }
 

@@ -74,7 +74,7 @@ impl<K: Keyspace> Files<K> {
     /// # Errors
     /// If the process has no thread or inotify instance left.
     pub fn start(self: &Arc<Self>, fence: Fence) -> Result<Session, FilesError> {
-        let barrier = Stored { monitor: self.take_monitor()?, log: self.options.log };
+        let barrier = Stored { monitor: self.next_monitor()?, log: self.options.log };
         self.status.begin_run(fence.token, Arc::clone(&barrier.monitor));
         let (thread, threads) = mpsc::channel(1);
         let is_draining = watch::Sender::new(false);

@@ -75,6 +75,12 @@ impl<K: Keyspace> Store<K> {
         self.retry(async |keyspace| keyspace.range(request.clone()).await, on_failure).await
     }
 
+    /// How many keys a generation has now.
+    pub(crate) async fn count(&mut self, generation: u64, on_failure: OnFailure<'_>) -> Result<u64, Failure> {
+        let request = pb::RangeRequest { count_only: true, ..below(&self.keys.generation(generation)) };
+        Ok(self.range(request, on_failure).await?.count.unsigned_abs())
+    }
+
     /// The election's candidates, beginning with the leader.
     pub(crate) async fn candidates(
         &mut self,
@@ -109,7 +115,7 @@ impl<K: Keyspace> Store<K> {
         on_failure: OnFailure<'_>,
     ) -> Result<(), FilesError> {
         let changes_format = capture.tree.head().format != FORMAT;
-        while let Some(mut transaction) = cut.next(&mut capture.tree, &self.keys, &capture.spool)? {
+        while let Some(mut transaction) = capture.next_transaction(cut, &self.keys)? {
             let completes_cut = transaction.completes_cut;
             if completes_cut && changes_format {
                 transaction.condition = Some(self.check_candidates(on_failure).await?);

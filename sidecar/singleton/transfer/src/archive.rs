@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_files::{Entry, Loaded, ROOT};
+use outrigger_files::{Entry, Loaded};
 use outrigger_text::PathError;
 use tempfile::TempDir;
 
@@ -66,14 +66,14 @@ pub(super) fn pack(directory: &Path, loaded: &Loaded) -> io::Result<()> {
     let mut archive = tar::Builder::new(io::BufWriter::new(io::stdout().lock()));
     archive.append_dir(".", directory)?;
     let mut first_names = HashMap::new();
-    for (name, file) in loaded.names.walk(ROOT) {
+    for (name, file) in loaded.names.walk() {
         let path = directory.join(&name);
         let metadata = match path.symlink_metadata() {
             // It was a database's journal.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             found => found?,
         };
-        let Some(&Entry { user, group, .. }) = loaded.tree.entries().get(&file) else { continue };
+        let Some(Entry { user, group, .. }) = loaded.tree.entries().get(&file) else { continue };
         let mut header = tar::Header::new_gnu();
         header.set_metadata(&metadata);
         header.set_uid(user.into());

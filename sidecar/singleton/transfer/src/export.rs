@@ -45,13 +45,13 @@ impl<'a> Export<'a> {
     }
 
     /// Writes the files to the destination, and returns their head.
-    pub fn finish(self, Downloaded { loaded, staging }: Downloaded) -> Result<Head, TransferError> {
+    pub fn finish(self, Downloaded { mut loaded, staging }: Downloaded) -> Result<Head, TransferError> {
         let Self { election, to, mut draft } = self;
         let head = loaded.tree.head().clone();
         if head.cut == 0 {
             return Err(failed(FilesError::NothingStored(election.to_owned())));
         }
-        staging.export(draft.path(), &loaded).map_err(failed)?;
+        staging.export(draft.path(), &mut loaded).map_err(failed)?;
         if to.as_os_str() == "-" {
             archive::pack(draft.path(), &loaded).map_err(TransferError::Output)?;
         } else {
@@ -98,7 +98,7 @@ pub async fn export(
     let mut store = Store::new(Members::new(endpoints), election);
     let export = Export::new(election, to)?;
     match store.download(revision, export.draft.path(), &mut give_up_after(ATTEMPTS)).await {
-        Ok((downloaded, _)) => export.finish(downloaded),
+        Ok(downloaded) => export.finish(downloaded),
         Err(FilesError::Cluster(failure)) if failure.kind == FailureKind::Compacted => {
             Err(TransferError::Compacted(revision))
         }

@@ -88,10 +88,7 @@ async fn store_source(
     let has_replaced =
         outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
     let Head { count, bytes, .. } = *capture.tree.head();
-    let mut top = capture.paths();
-    top.retain(|path| path.components().count() == 1);
-    top.sort();
-    top.truncate(8);
+    let top = capture.paths().filter(|path| path.components().count() == 1).take(8).collect();
     Ok(Imported { count, bytes, top, replaced_revision: has_replaced.then_some(revision) })
 }
 

@@ -10,12 +10,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use outrigger_files::MAX_BYTES;
-
 const NANOS: i128 = 1_000_000_000;
 const SPARSE: &str = "GNU.sparse.";
-/// A region has at least one block, and an archive's size is limited.
-const MAX_REGIONS: u64 = 2 * MAX_BYTES / 512;
+/// The map of this many regions takes 128 MiB. A file within the limit has fewer if they are whole blocks.
+const MAX_REGIONS: u64 = 8 << 20;
 /// The digits of the largest number, and a newline.
 const MAX_LINE_BYTES: u64 = 21;
 

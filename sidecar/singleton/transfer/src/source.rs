@@ -5,13 +5,13 @@ use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use outrigger_capture::{Capture, CaptureError, sqlite};
+use outrigger_capture::{Capture, CaptureError, sqlite, swap_within};
 use outrigger_files::Entry;
 use outrigger_settings::files::Ignore;
 use outrigger_text::PathError;
 
 use super::archive;
-use super::unpack::{self, Access, Listing};
+use super::unpack::{self, Access, Listing, components};
 use crate::error::{TransferError, failed};
 use crate::options::ImportOptions;
 
@@ -20,8 +20,9 @@ const INCIDENTAL_NAMES: [&str; 3] = [".DS_Store", "__MACOSX", "lost+found"];
 
 /// `scratch` is a directory for temporary files, which must outlive the capture.
 pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, TransferError> {
+    swap_within(scratch);
     let (top, listing) = if args.source.is_dir() {
-        (args.source.clone(), Listing::new())
+        (args.source.clone(), Listing::default())
     } else {
         let unpacked = scratch.join("files");
         let listing = unpack(&args.source, &unpacked)?;
@@ -34,18 +35,19 @@ pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, Tran
             return Err(TransferError::LeadingFolder(folder));
         }
     };
-    let mut capture = capture(&top.join(&root), args.ignore.clone(), scratch)?;
+    let mut capture = capture(&top.join(&root), args.ignore.clone())?;
     if !args.allow_damaged {
-        sqlite::check_all(&top.join(&root), &capture.paths()).map_err(TransferError::Damaged)?;
+        sqlite::check_all(&top.join(&root), capture.paths()).map_err(TransferError::Damaged)?;
     }
-    for (path, file) in capture.files() {
-        let Some(entry) = capture.tree.entries().get(&file).cloned() else { continue };
+    let (tree, names) = capture.tree_and_names();
+    for (path, file) in names.walk() {
+        let Some(entry) = tree.entries().get(&file) else { continue };
         let target = Path::new(OsStr::from_bytes(&entry.target));
         if !args.allow_outside_links && leads_out(&path, target) {
             return Err(TransferError::OutsideLink { path, target: target.to_owned() });
         }
-        if let Some(&Access { user, group, mode, has_entry: _ }) = listing.get(&root.join(path)) {
-            capture.tree.set_entry(Entry { user, group, mode, ..entry });
+        if let Some(Access { user, group, mode, has_entry: _ }) = listing.get(&components(&root.join(path))) {
+            tree.set_entry(Entry { user, group, mode, ..entry });
         }
     }
     Ok(capture)
@@ -64,7 +66,7 @@ fn leads_out(path: &Path, target: &Path) -> bool {
 
 /// The folder that has all the files. An archive with an entry `.` has none: it says itself which directory was archived.
 fn leading_folder(top: &Path, listing: &Listing) -> Option<PathBuf> {
-    if listing.contains_key(Path::new("")) {
+    if listing.contains_key(&Vec::new()) {
         return None;
     }
     let is_incidental = |path: &Path| {
@@ -72,16 +74,21 @@ fn leading_folder(top: &Path, listing: &Listing) -> Option<PathBuf> {
             INCIDENTAL_NAMES.iter().any(|known| name == *known) || name.as_encoded_bytes().starts_with(b"._")
         })
     };
-    let paths = Vec::from_iter(listing.iter().filter(|(path, _)| !is_incidental(path)));
+    let paths = || {
+        listing
+            .rows()
+            .map(|(names, access)| (PathBuf::from_iter(names), access))
+            .filter(|(path, _)| !is_incidental(path))
+    };
+    let (last, _) = paths().last()?;
     // The paths are sorted, so a folder precedes its contents.
     let has_all = |folder: &Path| {
-        top.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir())
-            && paths.last().is_some_and(|(last, _)| last.starts_with(folder))
+        top.join(folder).symlink_metadata().is_ok_and(|found| found.is_dir()) && last.starts_with(folder)
     };
-    let chain = paths.iter().take_while(|(folder, _)| has_all(folder));
+    let chain = || paths().take_while(|(folder, _)| has_all(folder));
     // `tar c var/lib/app` has no entries for the parents, so the folder that was named is the first with one.
-    let named = chain.clone().find(|(_, access)| access.has_entry);
-    named.or(chain.last()).map(|(folder, _)| PathBuf::clone(folder))
+    let named = chain().find(|(_, access)| access.has_entry);
+    named.or_else(|| chain().last()).map(|(folder, _)| folder)
 }
 
 /// Checks `--root`. A link in an archive could lead anywhere.
@@ -95,24 +102,20 @@ fn subdirectory(top: &Path, root: &Path) -> Result<PathBuf, TransferError> {
         .ok_or_else(|| TransferError::NoRoot(root.to_owned()))
 }
 
-fn capture(directory: &Path, ignore: Ignore, scratch: &Path) -> Result<Capture, TransferError> {
+fn capture(directory: &Path, ignore: Ignore) -> Result<Capture, TransferError> {
     let in_use = |path: &Path| TransferError::InUse(path.to_owned());
-    let capture = match Capture::of_source(directory, ignore, scratch) {
+    let capture = match Capture::of_source(directory, ignore) {
         Err(CaptureError::Changing(path)) => return Err(in_use(&path)),
         read => read.map_err(failed)?,
     };
     if let Some(mount_point) = capture.omitted_volume() {
         return Err(TransferError::OtherVolume(mount_point.to_owned()));
     }
-    let mut paths = capture.paths();
-    paths.sort();
-    if paths.is_empty() {
+    if capture.tree.entries().is_empty() {
         return Err(TransferError::EmptySource);
     }
-    paths
-        .iter()
-        .find(|path| sqlite::is_locked(&directory.join(path)))
-        .map_or(Ok(capture), |path| Err(in_use(path)))
+    let locked = capture.paths().find(|path| sqlite::is_locked(&directory.join(path)));
+    locked.map_or(Ok(capture), |path| Err(in_use(&path)))
 }
 
 fn unpack(source: &Path, to: &Path) -> Result<Listing, TransferError> {

@@ -3,16 +3,17 @@
 //! Only root can create another user's file, and the import must be able to read all of them. So the owners and modes are recorded
 //! instead of being set.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use outrigger_files::{MAX_BYTES, MAX_COUNT};
+use outrigger_files::{MAX_BYTES, MAX_COUNT, Table};
 use outrigger_text::error_chain;
+use serde::{Deserialize, Serialize};
 use tar::{EntryType, Header};
 
 use super::pax::Records;
@@ -45,7 +46,7 @@ const FILE_TYPES: [EntryType; 6] = [
 const APPLE_DOUBLE: [u8; 4] = [0, 5, 0x16, 7];
 
 /// What the archive says about a path, and the unpacked file does not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Access {
     pub(super) user: u32,
     pub(super) group: u32,
@@ -55,12 +56,17 @@ pub(super) struct Access {
 }
 
 /// Every unpacked path. The empty one is there if the archive has an entry for the directory itself, `.`.
-pub(super) type Listing = BTreeMap<PathBuf, Access>;
+pub(super) type Listing = Table<Vec<OsString>, Access>;
+
+/// A path as the listing has it.
+pub(super) fn components(path: &Path) -> Vec<OsString> {
+    path.iter().map(OsString::from).collect()
+}
 
 /// Unpacks an archive, which may be compressed with gzip. It fails unless the whole archive has arrived.
 pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<Listing> {
     let mut archive = tar::Archive::new(decompress(input)?);
-    let mut unpacker = Unpacker { directory, listing: Listing::new(), previous: PathBuf::new() };
+    let mut unpacker = Unpacker { directory, listing: Listing::default(), previous: PathBuf::new() };
     let mut bytes = 0_u64;
     for (count, entry) in (0..).zip(archive.entries()?) {
         let mut entry = entry.map_err(|error| damaged(&error))?;
@@ -68,7 +74,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<Listing> 
         bytes = bytes.saturating_add(if is_sparse { entry.header().entry_size()? } else { entry.size() });
         // Ignored files do not count toward the real limits.
         if bytes > 2 * MAX_BYTES || count > 4 * MAX_COUNT {
-            return Err(io::Error::other("it is far over the limit of 2 GiB and 100,000 files"));
+            return Err(io::Error::other("it is far over the limit of 25 GiB and 1,250,000 files"));
         }
         unpacker.take(&mut entry)?;
     }
@@ -127,7 +133,7 @@ impl Unpacker<'_> {
                 ))
             })?;
         }
-        self.listing.insert(path.clone(), access);
+        self.listing.insert(components(&path), access);
         self.previous = path;
         Ok(())
     }
@@ -141,7 +147,7 @@ impl Unpacker<'_> {
         let kind = entry.header().entry_type();
         if kind.is_hard_link() {
             let first = relative(&entry.link_name()?.unwrap_or_default())?;
-            if !self.listing.contains_key(&first) {
+            if !self.listing.contains_key(&components(&first)) {
                 return Err(io::Error::other(format!("it is a hard link to {first:?}, which is missing")));
             }
             return fs::hard_link(self.directory.join(first), to);
@@ -163,7 +169,9 @@ impl Unpacker<'_> {
         for name in path.parent().into_iter().flatten() {
             parent.push(name);
             create_directory(&self.directory.join(&parent), &parent)?;
-            self.listing.entry(parent.clone()).or_insert(Access { mode: 0o755, has_entry: false, ..access });
+            if !self.listing.contains_key(&components(&parent)) {
+                self.listing.insert(components(&parent), Access { mode: 0o755, has_entry: false, ..access });
+            }
         }
         Ok(self.directory.join(path))
     }
@@ -181,7 +189,7 @@ impl Unpacker<'_> {
         let file = self.directory.join(&self.previous);
         if file.symlink_metadata()?.is_file() && head(&mut File::open(&file)?)?.starts_with(&APPLE_DOUBLE) {
             fs::remove_file(file)?;
-            self.listing.remove(&self.previous);
+            self.listing.remove(&components(&self.previous));
         }
         Ok(())
     }

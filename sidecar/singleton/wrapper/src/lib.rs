@@ -27,7 +27,6 @@ mod watchdog;
 
 use std::time::Duration;
 
-use futures::future::OptionFuture;
 use outrigger_connect::Endpoints;
 use outrigger_replicator::Status;
 use outrigger_settings::singleton::{Container, VARIABLE};
@@ -93,13 +92,18 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
         control::serve(socket, state.clone(), status)?;
     }
     if let Some(files) = &files {
-        files.observe_once().await;
+        // A candidate that had yet to download the files would make the clients wait.
+        let is_warm = files.stand_by().map_err(outrigger_replicator::FilesError::System)?;
+        tokio::select! {
+            _ = is_warm => {}
+            // It ends at once if the wrapper is told to stop.
+            end = supervisor.run_once() => if let End::Exit(code) = end? { return Ok(code) },
+        }
     }
     loop {
         let end = tokio::select! {
             refused = candidate.campaign() => return Err(refused.into()),
             end = supervisor.run_once() => end,
-            Some(never) = OptionFuture::from(files.as_ref().map(|files| files.keep_observing())) => match never {},
         };
         match end {
             // The program may still run, so the lease is left to expire. Printing the error in the usual way could block the exit.

@@ -28,7 +28,7 @@ impl Capture {
     /// Returns whether there was anything to read. A detached file keeps its doubt, because it may turn up again.
     pub(super) fn examine_doubts(&mut self) -> Result<bool, CaptureError> {
         let (mut has_read, mut result) = (false, Ok(()));
-        for (file, doubt) in std::mem::take(&mut self.doubts) {
+        for (file, doubt) in std::mem::take(&mut self.doubts).rows() {
             let Some(path) = self.namespace.names.path(file) else {
                 self.doubts.insert(file, doubt);
                 continue;
@@ -49,7 +49,7 @@ impl Capture {
             Ok(None) if self.namespace.names.path(file).is_none() => Ok(false),
             Ok(None) => {
                 self.namespace.doubt_names(file);
-                self.doubts.entry(file).or_default().merge(doubt);
+                self.doubts.update(file, |it| it.merge(doubt));
                 Ok(true)
             }
             Err(error) => Err(error),
@@ -78,14 +78,21 @@ impl Capture {
     /// Compares the next part of the files, and returns those that differ.
     pub(super) fn audit(&mut self) -> Result<Vec<PathBuf>, CaptureError> {
         let (mut differing, mut left) = (Vec::new(), AUDIT_BYTES);
-        while let Some(file) = self.unaudited.front().copied().filter(|_| left > 0) {
-            let size = self.tree.entries().get(&file).map_or(0, |entry| entry.size);
+        while left > 0 {
+            let next =
+                self.tree.entries().range(self.unaudited.clone()).find(|(_, it)| it.kind() == Kind::File);
+            let Some((file, Entry { size, .. })) = next else {
+                self.unaudited = 0..0;
+                break;
+            };
+            // The file that was half compared may be gone.
+            if file != self.unaudited.start {
+                self.audited_bytes = 0;
+            }
             let range = self.audited_bytes..self.audited_bytes + left;
             left = left.saturating_sub(size.saturating_sub(range.start).max(CHUNK_BYTES));
             self.audited_bytes = if range.end < size { range.end } else { 0 };
-            if self.audited_bytes == 0 {
-                self.unaudited.pop_front();
-            }
+            self.unaudited.start = file + u64::from(self.audited_bytes == 0);
             let Some(found) = self.find(file)?.filter(|_| !self.mapped.contains(&file)) else { continue };
             let has_changed = self.compare(file, &found, size, &range)?;
             if has_changed || found.metadata.len() != size {
@@ -131,7 +138,7 @@ impl Capture {
                 doubt = Doubt::All;
             }
         }
-        if self.linked_in.remove(&file) {
+        if self.linked_in.remove(&file).is_some() {
             self.monitor.lock().watcher.watch_for_now(inode_of(metadata), handle);
             doubt = Doubt::All;
         }
@@ -208,7 +215,7 @@ impl Capture {
         Ok(Entry {
             file,
             kind: kind_of(metadata).unwrap_or(Kind::File).into(),
-            names: names.to_vec(),
+            names,
             mode: metadata.mode() & 0o7777,
             user: metadata.uid(),
             group: metadata.gid(),

@@ -29,7 +29,11 @@ pub(super) struct Rewrites {
 
 impl Rewrites {
     pub(super) fn note(&mut self, file: u64, names: NameChanges, changes: &InodeChanges, tree: &Tree) {
-        if tree.entries().get(&file).is_none_or(|entry| entry.size == 0) && !self.seen.contains_key(&file) {
+        let is_only_listed =
+            names.is_open.is_none() && !names.is_unknown && !changes.has_calls() && !changes.was_empty;
+        if (is_only_listed || tree.entries().get(&file).is_none_or(|entry| entry.size == 0))
+            && !self.seen.contains_key(&file)
+        {
             return;
         }
         let seen = self.seen.entry(file).or_default();

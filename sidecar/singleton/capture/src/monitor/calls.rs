@@ -19,6 +19,9 @@ use crate::threads::{Thread, inode_of};
 const COUNTED_BYTES: u64 = 32 << 10;
 /// A cut begins once this much is written, even if no output waits. That keeps each cut short.
 const CUT_BYTES: u64 = 4 << 20;
+/// Writes wait for the next cut once this much is written. So a large change is stored while it is being made, at the cluster's pace,
+/// and other output never waits for all of it.
+const HOLD_BYTES: u64 = 2 * CUT_BYTES;
 /// The queues hold 16,384 events by default, and each write adds two.
 const DRAIN_EVERY: u64 = 512;
 
@@ -110,6 +113,11 @@ impl Monitor {
                 if target.is_file() && !state.is_ended && self.may_be_stored(state, thread, fd, target) =>
             {
                 if is_held {
+                    return Verdict::Hold;
+                }
+                // A cut that waits for a rewrite must let it finish.
+                if state.mode == Mode::Open && state.writes.unread_bytes >= HOLD_BYTES {
+                    (self.wake)();
                     return Verdict::Hold;
                 }
                 self.begin_write(state, notification, fd, target);

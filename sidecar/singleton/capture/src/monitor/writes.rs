@@ -13,6 +13,8 @@ use crate::threads::{Account, Thread, inode_of};
 
 /// How many threads' accounts are kept open.
 const MAX_ACCOUNTS: usize = 64;
+/// What a call counts toward the unread bytes when it begins. A copy names the most that it may write, so the rest is measured.
+const COUNTED_LENGTHS: [u64; 2] = [256, 256 << 10];
 
 /// A call that is about to be released.
 pub(super) struct Write<'a> {
@@ -31,6 +33,8 @@ struct Unfinished {
     /// How far it may advance a position that it shares with other threads.
     advance: u64,
     is_counted: bool,
+    /// It may write more than it has counted toward the unread bytes.
+    is_long: bool,
     /// The wrapper has responded to the call. Before that, a sleeping thread may still be waiting for the response.
     is_released: bool,
 }
@@ -52,7 +56,8 @@ impl Writes {
         let inode = inode_of(target);
         let changes = changes.inodes.entry(inode).or_default();
         changes.was_empty |= target.len() == 0;
-        let mut unfinished = Unfinished { inode, before: None, advance: 0, is_counted, is_released: false };
+        let mut unfinished =
+            Unfinished { inode, before: None, advance: 0, is_counted, is_long: false, is_released: false };
         match call {
             Call::Truncate { length, .. } => {
                 changes.was_empty |= length == 0;
@@ -66,7 +71,9 @@ impl Writes {
                         thread.total_length(address, count).unwrap_or(u64::MAX)
                     }
                 };
-                self.unread_bytes = self.unread_bytes.saturating_add(length);
+                let [least, most] = COUNTED_LENGTHS;
+                self.unread_bytes += length.clamp(least, most);
+                unfinished.is_long = length > most;
                 unfinished.before = if is_accounted { self.account(thread) } else { None };
                 if is_counted && !(crate::is_planted("dropped-range") && self.count.is_multiple_of(7)) {
                     changes.note_range(self.range(write, position, length));
@@ -89,12 +96,16 @@ impl Writes {
 
     /// The thread has left its previous call.
     pub(super) fn end(&mut self, thread: Thread, changes: &mut Changes) {
-        let Some(write) = self.unfinished.remove(&thread).filter(|write| write.is_counted) else { return };
+        let Some(write) = self.unfinished.remove(&thread).filter(|it| it.is_counted || it.is_long) else {
+            return;
+        };
+        let written =
+            write.before.and_then(|before| self.read_account(thread)?.bytes.checked_sub(before.bytes));
+        let [_, counted] = COUNTED_LENGTHS;
+        self.unread_bytes += written.unwrap_or(0).saturating_sub(counted);
         // A call that has written nothing has caused no event, and must not explain that of another process.
-        let has_failed = write
-            .before
-            .is_some_and(|before| self.read_account(thread).is_some_and(|after| after.bytes == before.bytes));
-        changes.inodes.entry(write.inode).or_default().calls += u64::from(!has_failed);
+        changes.inodes.entry(write.inode).or_default().calls +=
+            u64::from(write.is_counted && written != Some(0));
     }
 
     /// Returns whether all have ended.

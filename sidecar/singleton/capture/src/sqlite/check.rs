@@ -72,16 +72,16 @@ pub enum Damage {
 ///
 /// # Errors
 /// The first damage.
-pub fn check_all(root: &Path, paths: &[PathBuf]) -> Result<(), Damage> {
+pub fn check_all(root: &Path, paths: impl IntoIterator<Item = PathBuf>) -> Result<(), Damage> {
     for path in paths {
-        let file = root.join(path);
+        let file = root.join(&path);
         if is_database(&file) {
-            check(&file, path)?;
+            check(&file, &path)?;
         } else if let Some(database) = database_of(&file)
             && database.symlink_metadata().ok().is_none_or(|found| found.len() == 0)
             && Wal::read(&file, &[]).is_some()
         {
-            return Err(Damage::Orphan(path.clone()));
+            return Err(Damage::Orphan(path));
         }
     }
     Ok(())

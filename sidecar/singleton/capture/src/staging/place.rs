@@ -2,51 +2,73 @@
 //!
 //! It goes from the root down and replaces whatever is no directory before it descends, so it never follows a link.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{CHUNK_BYTES, Entry, Kind, Loaded, Name, ROOT};
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 
 use super::Staging;
 use crate::error::DirectoryError;
 use crate::scope::Scope;
+use crate::threads::inode_of;
+use crate::witness::{Own, Witness};
 
 const NANOS: i64 = 1_000_000_000;
+/// What the owner needs to change a directory's contents.
+const OPEN_MODE: u32 = 0o700;
 
-pub(super) struct Placement<'a> {
+pub(crate) struct Placement<'a> {
     pub(super) scope: &'a Scope,
     pub(super) staging: &'a Staging,
     pub(super) loaded: &'a Loaded,
+    /// It hears of every change. An export has none.
+    pub(super) witness: Option<&'a mut Witness>,
     /// Where the files go that would otherwise be removed.
-    pub(super) aside: Option<PathBuf>,
+    pub(crate) aside: Option<PathBuf>,
+    /// The directories whose mode or time must be set after their contents.
+    pub(super) undescribed: BTreeMap<PathBuf, u64>,
 }
 
-impl Placement<'_> {
-    pub(super) fn carry_out(&self) -> Result<(), DirectoryError> {
-        let root = &self.scope.root;
+impl<'a> Placement<'a> {
+    pub(crate) const fn new(
+        scope: &'a Scope,
+        staging: &'a Staging,
+        loaded: &'a Loaded,
+        witness: Option<&'a mut Witness>,
+    ) -> Self {
+        Self { scope, staging, loaded, witness, aside: None, undescribed: BTreeMap::new() }
+    }
+
+    /// Assumes nothing about the directory. The staging has all files.
+    pub(crate) fn place_all(mut self) -> Result<(), DirectoryError> {
+        let (root, loaded) = (&self.scope.root, self.loaded);
+        self.watch(Path::new(""), ROOT);
         self.remove_others(Path::new(""), Some(ROOT)).map_err(DirectoryError::io(root))?;
-        let paths = self.loaded.names.walk(ROOT);
-        let entries =
-            paths.iter().filter_map(|(path, file)| Some((path, self.loaded.tree.entries().get(file)?)));
-        let entries = entries.filter(|(path, entry)| !self.is_replaced_by_volume(path, entry));
-        let mut placed = HashMap::new();
-        for (path, entry) in entries.clone() {
-            let first = placed.get(&entry.file).copied();
-            self.place(path, entry, first).map_err(DirectoryError::io(&root.join(path)))?;
-            if entry.names.len() > 1 {
-                placed.entry(entry.file).or_insert(path.as_path());
+        for (path, file) in loaded.names.walk() {
+            let Some(entry) = loaded.tree.entries().get(&file) else { continue };
+            if self.is_replaced_by_volume(&path, &entry) {
+                self.note_inexact();
+            } else {
+                self.place(&path, &entry).map_err(DirectoryError::io(&root.join(path)))?;
             }
         }
-        // A directory's mode could forbid writing to it, so its contents come first.
-        for (path, entry) in entries.rev() {
-            let path = root.join(path);
-            describe(&path, entry).map_err(DirectoryError::io(&path))?;
+        self.finish()
+    }
+
+    pub(super) fn finish(mut self) -> Result<(), DirectoryError> {
+        for (relative, file) in std::mem::take(&mut self.undescribed).into_iter().rev() {
+            let Some(entry) = self.loaded.tree.entries().get(&file) else { continue };
+            let path = self.scope.root.join(&relative);
+            let described =
+                path.symlink_metadata().and_then(|found| self.describe(&relative, &entry, &found));
+            described.map_err(DirectoryError::io(&path))?;
         }
+        self.witness.into_iter().for_each(|witness| witness.hear(&self.loaded.names));
         Ok(())
     }
 
@@ -62,96 +84,181 @@ impl Placement<'_> {
                 || relative.ancestors().any(is_ignored))
     }
 
-    /// `first` is another name of the same file, which is in place.
-    fn place(&self, relative: &Path, entry: &Entry, first: Option<&Path>) -> io::Result<()> {
+    /// Makes one path what its entry says. Its directory is in place.
+    pub(super) fn place(&mut self, relative: &Path, entry: &Entry) -> io::Result<()> {
         if self.scope.is_reserved(relative) {
             return Err(io::Error::other(
                 "it is stored, but another volume is mounted there: mount that elsewhere, or drop the stored file with a pattern of ignore",
             ));
         }
+        if self.scope.ignores(relative, entry.kind() == Kind::Directory) {
+            self.note_inexact();
+        }
         let path = self.scope.root.join(relative);
         let existing = path.symlink_metadata().ok();
-        let staged = self.staging.path(entry.file);
-        let target = Path::new(std::ffi::OsStr::from_bytes(&entry.target));
-        let is_equal = existing.as_ref().is_some_and(|existing| match entry.kind() {
-            Kind::Directory => existing.is_dir(),
+        if entry.kind() == Kind::Directory {
+            return self.place_directory(relative, entry, existing);
+        }
+        let staged_path = self.staging.path(entry.file);
+        let staged = staged_path.symlink_metadata()?;
+        let is_equal = |existing: &Metadata| match entry.kind() {
+            _ if inode_of(existing) == inode_of(&staged) => true,
             // Links that are not stored must not tie it to another file.
-            Kind::File | Kind::Link if existing.nlink() > 1 || first.is_some() => false,
+            _ if existing.nlink() > 1 || entry.names.len() > 1 => false,
             Kind::File => {
-                existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged)
+                existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged_path)
             }
-            Kind::Link => path.read_link().is_ok_and(|found| found == target),
-        });
-        if !is_equal {
-            if let Some(existing) = &existing {
-                self.discard(relative, existing)?;
+            Kind::Link | Kind::Directory => {
+                path.read_link().is_ok_and(|it| it.as_os_str().as_bytes() == entry.target)
             }
-            match (first, entry.kind()) {
-                (Some(first), _) => fs::hard_link(self.scope.root.join(first), &path)?,
-                (None, Kind::Directory) => fs::create_dir(&path)?,
-                (None, Kind::File) => fs::rename(&staged, &path)?,
-                (None, Kind::Link) => symlink(target, &path)?,
-            }
-        }
-        if is_equal && entry.kind() == Kind::Directory {
-            self.remove_others(relative, Some(entry.file))
+        };
+        let placed = if let Some(equal) = existing.clone().filter(is_equal) {
+            equal
         } else {
-            Ok(())
+            existing.map_or(Ok(()), |existing| self.discard(relative, existing.is_dir()))?;
+            if staged.nlink() == 1 && entry.names.len() == 1 {
+                fs::rename(&staged_path, &path)?;
+            } else {
+                fs::hard_link(&staged_path, &path)?;
+            }
+            self.did(relative, Own::Name);
+            staged
+        };
+        self.witness.iter_mut().for_each(|witness| witness.adopt(entry, &placed));
+        self.describe(relative, entry, &placed)
+    }
+
+    fn place_directory(
+        &mut self,
+        relative: &Path,
+        entry: &Entry,
+        existing: Option<Metadata>,
+    ) -> io::Result<()> {
+        let path = self.scope.root.join(relative);
+        if !existing.as_ref().is_some_and(Metadata::is_dir) {
+            existing.map_or(Ok(()), |_| self.discard(relative, false))?;
+            fs::create_dir(&path)?;
+            self.did(relative, Own::Name);
         }
+        self.open_up(relative);
+        self.watch(relative, entry.file);
+        self.remove_others(relative, Some(entry.file))?;
+        // Its mode could forbid writing to it, so its contents come first.
+        if entry.mode & OPEN_MODE != OPEN_MODE || entry.modified_nanos.is_some() {
+            self.undescribed.insert(relative.to_owned(), entry.file);
+            return Ok(());
+        }
+        self.describe(relative, entry, &path.symlink_metadata()?)
+    }
+
+    /// A program can make a directory read-only. Returns its former mode if it has. If it is another user's, the next change reports that.
+    pub(super) fn open_up(&mut self, relative: &Path) -> Option<Permissions> {
+        let path = self.scope.root.join(relative);
+        let is_closed = |found: &Metadata| found.is_dir() && found.mode() & OPEN_MODE != OPEN_MODE;
+        let found = path
+            .symlink_metadata()
+            .ok()
+            .filter(|found| relative.file_name().is_some() && is_closed(found))?;
+        fs::set_permissions(path, Permissions::from_mode(found.mode() | OPEN_MODE)).ok()?;
+        self.did(relative, Own::Status);
+        Some(found.permissions())
     }
 
     /// Removes what a directory has beyond the stored one, which is `None` if there is none.
-    fn remove_others(&self, relative: &Path, stored: Option<u64>) -> io::Result<()> {
-        let directory = self.scope.root.join(relative);
-        // A program can make a directory read-only. If it is another user's, the removal reports that.
-        if stored != Some(ROOT) {
-            fs::set_permissions(&directory, Permissions::from_mode(0o700)).unwrap_or_default();
-        }
-        let mut others = Vec::new();
-        for child in fs::read_dir(&directory)? {
+    fn remove_others(&mut self, relative: &Path, stored: Option<u64>) -> io::Result<()> {
+        for child in fs::read_dir(self.scope.root.join(relative))? {
             let child = child?;
-            let (path, metadata) = (relative.join(child.file_name()), child.metadata()?);
+            let (path, is_directory) = (relative.join(child.file_name()), child.file_type()?.is_dir());
             let name = stored.map(|parent| Name { parent, name: child.file_name().as_bytes().to_vec() });
-            let is_stored = name.is_some_and(|name| self.loaded.names.get(&name).is_some());
-            if !is_stored && !self.scope.excludes(&path, metadata.is_dir()) {
-                others.push((path, metadata));
+            if name.is_some_and(|name| self.loaded.names.get(&name).is_some())
+                || self.scope.excludes(&path, is_directory)
+            {
+                continue;
             }
-        }
-        for (path, metadata) in others {
-            if metadata.is_dir() {
-                self.remove_others(&path, None)?;
-                let full_path = self.scope.root.join(&path);
-                // It stays if it has ignored files or another volume.
-                match fs::remove_dir(&full_path) {
-                    Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
-                        fs::set_permissions(&full_path, metadata.permissions()).unwrap_or_default();
-                    }
-                    removed => removed?,
-                }
-            } else {
-                self.discard(&path, &metadata)?;
-            }
+            if is_directory { self.remove_directory(&path)? } else { self.discard(&path, false)? }
         }
         Ok(())
     }
 
-    fn discard(&self, relative: &Path, metadata: &Metadata) -> io::Result<()> {
+    /// It stays if it has ignored files or another volume.
+    pub(super) fn remove_directory(&mut self, relative: &Path) -> io::Result<()> {
+        let (path, mode) = (self.scope.root.join(relative), self.open_up(relative));
+        self.remove_others(relative, None)?;
+        match fs::remove_dir(&path) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+                self.note_inexact();
+                if mode.is_some_and(|mode| fs::set_permissions(&path, mode).is_ok()) {
+                    self.did(relative, Own::Status);
+                }
+            }
+            removed => removed.map(|()| self.did(relative, Own::Name))?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn discard(&mut self, relative: &Path, is_directory: bool) -> io::Result<()> {
         let path = self.scope.root.join(relative);
         if let Some(aside) = &self.aside {
             let kept = aside.join(relative);
             fs::create_dir_all(kept.parent().unwrap_or(aside))?;
-            fs::rename(path, kept)
-        } else if metadata.is_dir() {
+            fs::rename(path, kept)?;
+        } else if is_directory {
+            self.open_up(relative);
             self.remove_others(relative, None)?;
             if self.scope.has_reserved_below(relative) {
                 return Err(io::Error::other(
                     "it is stored as a file, but another volume is mounted below it",
                 ));
             }
-            fs::remove_dir_all(path)
+            fs::remove_dir_all(path)?;
         } else {
-            fs::remove_file(path)
+            fs::remove_file(path)?;
         }
+        self.did(relative, Own::Name);
+        Ok(())
+    }
+
+    /// Sets the time and the mode, and the owner if this process may, as `tar` does.
+    fn describe(&mut self, relative: &Path, entry: &Entry, found: &Metadata) -> io::Result<()> {
+        let time = entry.modified_nanos.map(|nanos| (nanos.div_euclid(NANOS), nanos.rem_euclid(NANOS)));
+        let time = time.filter(|time| *time != (found.mtime(), found.mtime_nsec()));
+        let mode = match entry.kind() {
+            Kind::Link => None,
+            Kind::Directory => Some(entry.mode),
+            // Whoever can write the keys must not be able to create a setuid program.
+            Kind::File => Some(entry.mode & 0o777),
+        };
+        let mode = mode.filter(|mode| *mode != found.mode() & 0o7777);
+        let path = self.scope.root.join(relative);
+        let dated = time.map_or(Ok(()), |(tv_sec, tv_nsec)| {
+            // Setting only one of the two times would cause the event of a write.
+            let last_access = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
+            let times = Timestamps { last_access, last_modification: Timespec { tv_sec, tv_nsec } };
+            Ok(utimensat(CWD, &path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+        });
+        let changed =
+            dated.and(mode.map_or(Ok(()), |mode| fs::set_permissions(&path, Permissions::from_mode(mode))));
+        let has_new_owner = (found.uid(), found.gid()) != (entry.user, entry.group)
+            && lchown(&path, Some(entry.user), Some(entry.group)).is_ok();
+        if time.is_some() || mode.is_some() || has_new_owner {
+            self.did(relative, Own::Status);
+        }
+        // What another user owns, such as the parent of a mount point, is left as it is.
+        changed.or_else(
+            |error| if error.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) },
+        )
+    }
+
+    pub(super) fn did(&mut self, relative: &Path, change: Own) {
+        self.witness.iter_mut().for_each(|witness| witness.expect(relative, change, &self.loaded.names));
+    }
+
+    pub(super) fn note_inexact(&mut self) {
+        self.witness.iter_mut().for_each(|witness| witness.is_exact = false);
+    }
+
+    fn watch(&mut self, relative: &Path, file: u64) {
+        self.witness.iter_mut().for_each(|witness| witness.watch(relative, file));
     }
 }
 
@@ -172,26 +279,4 @@ fn has_same_bytes(path: &Path, staged: &Path) -> bool {
         }
     };
     compare().unwrap_or(false)
-}
-
-/// Sets the time and the mode, and the owner if this process may, as `tar` does.
-fn describe(path: &Path, entry: &Entry) -> io::Result<()> {
-    let dated = entry.modified_nanos.map_or(Ok(()), |nanos| {
-        let last_modification =
-            Timespec { tv_sec: nanos.div_euclid(NANOS), tv_nsec: nanos.rem_euclid(NANOS) };
-        let times =
-            Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification };
-        Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
-    });
-    let mode = match entry.kind() {
-        Kind::Link => None,
-        Kind::Directory => Some(entry.mode),
-        // Whoever can write the keys must not be able to create a setuid program.
-        Kind::File => Some(entry.mode & 0o777),
-    };
-    let changed =
-        dated.and(mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode))));
-    lchown(path, Some(entry.user), Some(entry.group)).unwrap_or_default();
-    // What another user owns, such as the parent of a mount point, is left as it is.
-    changed.or_else(|error| if error.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) })
 }

@@ -1,0 +1,183 @@
+//! A directory that has a stored state, while no program runs on it. A standby keeps one up to date, and a run begins and ends with one.
+//!
+//! The directory is trusted only while a [`Witness`] has watched it without a doubt. Otherwise it is compared with the hashes in full,
+//! and the chunks that differ are *stale* until they have been loaded again.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use outrigger_files::{ChunkId, Cut, Entry, Hashes, Head, Keys, Kind, Loaded, Loader, Provenance, Tree};
+use rangemap::RangeSet;
+use rustix::fs::OFlags;
+
+use crate::contents::{Part, Source, open};
+use crate::error::DirectoryError;
+use crate::monitor::Monitor;
+use crate::sqlite;
+use crate::staging::{Placement, Staging};
+use crate::witness::Witness;
+
+/// A directory and the state that it has.
+#[derive(Debug)]
+pub struct Mirror {
+    /// The state.
+    pub tree: Tree,
+    /// Where it is from.
+    pub provenance: Provenance,
+    /// Deletes the garbage that was noticed when it was last loaded.
+    pub cleanup: Cut,
+    pub(crate) witness: Witness,
+    pub(crate) stale: RangeSet<ChunkId>,
+}
+
+impl Mirror {
+    /// Brings the witness's directory to a verified state. The files that differ go to `aside`, if that is given.
+    ///
+    /// # Errors
+    /// If the disk fails, another volume hides stored data, or the directory is not as the witness knew it.
+    pub fn place(
+        (mut staging, mut loaded): (Staging, Loaded),
+        mut witness: Witness,
+        provenance: Provenance,
+        aside: Option<PathBuf>,
+    ) -> Result<Self, DirectoryError> {
+        let monitor = Arc::clone(&witness.namespace.monitor);
+        let (scope, was_watching) = (&monitor.scope, witness.is_watching);
+        if was_watching {
+            let unexpected = staging.adopt_changed(&scope.root, &loaded, &witness)?;
+            if let Some(file) = staging.complete(&mut loaded, false)?.or(unexpected) {
+                witness.suspect(&scope.root.join(loaded.names.path(file).unwrap_or_default()));
+            }
+            Placement::new(scope, &staging, &loaded, Some(&mut witness)).place_changed()?;
+        } else {
+            staging.adopt_candidates(&scope.root, &loaded);
+            staging.complete(&mut loaded, true)?;
+            // The previous watches end before the events are dropped.
+            witness = Witness::new(Arc::clone(&monitor));
+            witness.is_watching = true;
+            while monitor.lock().watcher.take_named().is_none() {}
+            let mut placement = Placement::new(scope, &staging, &loaded, Some(&mut witness));
+            placement.aside = aside;
+            placement.place_all()?;
+        }
+        drop(staging);
+        let Loaded { tree, names, cleanup, difference } = loaded;
+        witness.namespace.names = names;
+        let mut mirror = Self { tree, provenance, cleanup, witness, stale: RangeSet::new() };
+        if !was_watching {
+            mirror.compare(&scope.root, difference.first_new)?;
+        }
+        Ok(mirror)
+    }
+
+    /// A state with the directory as it is, about which nothing is known.
+    #[must_use]
+    pub fn unverified(
+        monitor: Arc<Monitor>,
+        Loaded { tree, names, cleanup, .. }: Loaded,
+        provenance: Provenance,
+    ) -> Self {
+        let mut witness = Witness::new(monitor);
+        witness.namespace.names = names;
+        Self { tree, provenance, cleanup, witness, stale: RangeSet::new() }
+    }
+
+    /// Whether it is watched for this monitor's run.
+    #[must_use]
+    pub fn belongs_to(&self, monitor: &Arc<Monitor>) -> bool {
+        Arc::ptr_eq(&self.witness.namespace.monitor, monitor)
+    }
+
+    /// Whether the directory had the state when it was last [checked](Self::check).
+    #[must_use]
+    pub fn is_verified(&self) -> bool {
+        self.witness.is_watching && self.witness.doubt.is_none() && self.stale.is_empty()
+    }
+
+    /// Whether chunks must be loaded again.
+    #[must_use]
+    pub fn has_stale(&self) -> bool {
+        !self.stale.is_empty()
+    }
+
+    /// Takes the events so far. Returns why the directory is no longer trusted, once.
+    pub fn check(&mut self) -> Option<String> {
+        if self.witness.is_watching {
+            let names = std::mem::take(&mut self.witness.namespace.names);
+            self.witness.hear(&names);
+            self.witness.namespace.names = names;
+        }
+        self.witness.doubt.take().inspect(|_| self.witness.is_watching = false)
+    }
+
+    /// Begins to load the state of a head that the tree [precedes](Tree::precedes). The witness is for [`Self::place`].
+    #[must_use]
+    pub fn resume(self, keys: Keys, head: Head) -> (Loader, Witness) {
+        let Self { tree, mut witness, stale, .. } = self;
+        let names = std::mem::take(&mut witness.namespace.names);
+        (Loader::resume(keys, (tree, names), head, stale), witness)
+    }
+
+    /// Makes the last changes before a program starts, which its first cut stores. Returns the stored paths that are ignored now,
+    /// without what lies below them.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn prepare_run(&self) -> Result<Vec<PathBuf>, DirectoryError> {
+        let (scope, names) = (&self.witness.namespace.monitor.scope, &self.witness.namespace.names);
+        sqlite::adopt_journals(&scope.root, &sqlite::companions(names))?;
+        let mut ignored: Vec<PathBuf> = Vec::new();
+        for (path, file) in names.walk().take_while(|_| !self.witness.is_exact) {
+            let is_directory = self.tree.entries().get(&file).is_some_and(|it| it.kind() == Kind::Directory);
+            if ignored.last().is_none_or(|last| !path.starts_with(last)) && scope.ignores(&path, is_directory)
+            {
+                ignored.push(path);
+            }
+        }
+        Ok(ignored)
+    }
+
+    /// Finds the stale chunks of the files below a number. The hashes of those chunks then describe what the directory has.
+    fn compare(&mut self, root: &Path, first_new: u64) -> Result<(), DirectoryError> {
+        let (entries, hashes) = self.tree.entries_and_hashes();
+        let (mut buffer, mut run_start) = (Vec::new(), None);
+        let mut note = |chunk: ChunkId, differs: bool| {
+            // Neighbors are loaded together.
+            run_start = run_start.or(Some(chunk)).filter(|_| differs);
+            run_start.inspect(|start| self.stale.insert(*start..chunk.after()));
+        };
+        for (file, entry) in entries.range(..first_new).filter(|(_, entry)| entry.kind() == Kind::File) {
+            let namespace = &self.witness.namespace;
+            let Some(path) = namespace.node(file).and(namespace.names.path(file)) else { continue };
+            let path = root.join(path);
+            compare_file(&path, &entry, (hashes, &mut buffer), &mut note)
+                .map_err(DirectoryError::io(&path))?;
+        }
+        Ok(())
+    }
+}
+
+fn compare_file(
+    path: &Path,
+    entry: &Entry,
+    (hashes, buffer): (&mut Hashes, &mut Vec<u8>),
+    note: &mut impl FnMut(ChunkId, bool),
+) -> io::Result<()> {
+    let opened = open(path, OFlags::empty())?.filter(|(_, found)| found.nlink() <= entry.names.len() as u64);
+    let (handle, _) = opened.ok_or_else(|| io::Error::other("it was removed or linked"))?;
+    Source { handle: &handle, file: entry.file, size: entry.size }.read(&(0..u64::MAX), buffer, |part| {
+        match part {
+            Part::Data(piece) => {
+                note(ChunkId::at(entry.file, piece.range.start), !hashes.learn(&piece).is_empty())
+            }
+            Part::Hole(range) => {
+                while let Some(chunk) = hashes.clear_first(ChunkId::within(entry.file, &range)) {
+                    note(chunk, true);
+                }
+            }
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,162 @@
+//! What a candidate does between its runs: it keeps its directory at the stored state, so that a takeover loads only the last changes.
+//!
+//! It has a thread of its own, because it writes files with blocking calls.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outrigger_capture::Mirror;
+use outrigger_files::{FORMAT, Head, Operation, Position};
+use outrigger_proto::etcdserverpb as pb;
+use tokio::sync::oneshot;
+
+use crate::candidate::Files;
+use crate::error::{Failure, FailureKind, FilesError};
+use crate::follow::Follower;
+use crate::keyspace::Keyspace;
+use crate::store::{Store, give_up_after, is_earlier, request_of};
+
+/// How often a standby reads the head.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Repairs and failed attempts take at most one part in this many of the time.
+const RETRY_SHARE: u32 = 10;
+/// A download outlasts a Raft election, but must not keep a takeover waiting for ever.
+const ATTEMPTS: u32 = 100;
+/// How long the first attempt waits for a member that has started together with the wrapper.
+const MEMBER_START: Duration = Duration::from_secs(5);
+
+pub(crate) struct Standby<K> {
+    files: Arc<Files<K>>,
+    store: Store<K>,
+    /// An unverified directory is left alone until then.
+    retry_at: Instant,
+    /// The last warning, which is not repeated.
+    warning: String,
+}
+
+impl<K: Keyspace> Files<K> {
+    /// Follows the stored files from now on, whenever no run does. The result resolves once the directory has them, or cannot get them
+    /// now. Until then, this candidate would make clients wait for a download if it led.
+    ///
+    /// # Errors
+    /// If the process has no thread left.
+    pub fn stand_by(self: &Arc<Self>) -> io::Result<oneshot::Receiver<()>> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let mut standby = Standby::new(self);
+        let (first_attempt, has_ended) = oneshot::channel();
+        let follow = async move || {
+            let began = Instant::now();
+            let mut is_starting = |failure: Failure| {
+                if failure.kind == FailureKind::Temporary && began.elapsed() < MEMBER_START {
+                    Ok(())
+                } else {
+                    Err(failure)
+                }
+            };
+            drop(standby.store.moment(0, &mut is_starting).await);
+            standby.attempt().await;
+            first_attempt.send(()).unwrap_or_default();
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                standby.attempt().await;
+            }
+        };
+        std::thread::Builder::new()
+            .name("standby".to_owned())
+            .spawn::<_, ()>(move || runtime.block_on(follow()))?;
+        Ok(has_ended)
+    }
+}
+
+impl<K: Keyspace> Standby<K> {
+    pub(crate) fn new(files: &Arc<Files<K>>) -> Self {
+        Self {
+            files: Arc::clone(files),
+            store: files.store.clone(),
+            retry_at: Instant::now(),
+            warning: String::new(),
+        }
+    }
+
+    pub(crate) async fn attempt(&mut self) {
+        let files = Arc::clone(&self.files);
+        // An ending run needs the lock for its mirror.
+        if files.status.is_leading() {
+            return;
+        }
+        let mut mirror = files.mirror.lock().await;
+        // A run takes the lock after it has begun, so none can start on the directory during this attempt.
+        if files.status.is_leading() {
+            return;
+        }
+        if let Some(doubt) = mirror.as_mut().and_then(Mirror::check) {
+            self.warn(doubt);
+        }
+        let (began, was_verified) = (Instant::now(), mirror.as_ref().is_some_and(Mirror::is_verified));
+        match self.follow(&mut mirror).await {
+            Ok(false) => return,
+            Ok(true) if was_verified => return,
+            Ok(true) | Err(FilesError::Cluster(_)) => {}
+            Err(error) => self.warn(format!("this standby cannot follow the stored files: {error}")),
+        }
+        self.retry_at = Instant::now() + began.elapsed().min(Duration::from_secs(60)) * (RETRY_SHARE - 1);
+    }
+
+    /// Returns whether it has loaded anything.
+    async fn follow(&mut self, mirror: &mut Option<Mirror>) -> Result<bool, FilesError> {
+        let (files, store) = (&*self.files, &mut self.store);
+        // The campaign reports an outage.
+        let Ok(moment) = store.moment(0, &mut Err).await else { return Ok(false) };
+        let monitor = files.next_monitor()?;
+        let Some(head) = moment.head.as_ref().map(|head| Head::parse(&head.value)).transpose()? else {
+            return Ok(false);
+        };
+        let stored = Position { cluster: moment.cluster, origin: head.origin, cut: head.cut };
+        files.directory.remember(|known| known.after_seeing(stored))?;
+        if head.format != FORMAT || head.cut == 0 || expel_earlier(files, store).await.is_err() {
+            return Ok(false);
+        }
+        let is_due = match mirror.as_ref().filter(|mirror| mirror.is_verified()) {
+            Some(mirror) => !mirror.tree.precedes(&head) || mirror.tree.head().cut < head.cut,
+            None => Instant::now() >= self.retry_at,
+        };
+        // A takeover says why the files are refused.
+        if !is_due
+            || files.directory.known().start(stored).is_err()
+            || (files.options.waits_for_import && !store.is_owner(&mut Err).await.unwrap_or(false))
+        {
+            return Ok(false);
+        }
+        files.directory.repair_marks()?;
+        let (earlier, mut follower) = (mirror.take(), Follower { files, store, monitor, moment });
+        let was_verified = earlier.as_ref().is_some_and(Mirror::is_verified);
+        let latest = mirror.insert(follower.catch_up(earlier, false, &mut give_up_after(ATTEMPTS)).await?);
+        if !was_verified {
+            let Head { count, bytes, .. } = *latest.tree.head();
+            (files.options.log)(&format!(
+                "this standby follows the stored files: {count} entries, {bytes} bytes"
+            ));
+        }
+        Ok(true)
+    }
+
+    fn warn(&mut self, warning: String) {
+        if warning != self.warning {
+            (self.files.options.log)(&format!("warning: {warning}"));
+            self.warning = warning;
+        }
+    }
+}
+
+/// A wrapper of an earlier release cannot start the program on these files, and would keep the leadership for ever.
+async fn expel_earlier<K: Keyspace>(files: &Files<K>, store: &mut Store<K>) -> Result<(), Failure> {
+    let candidates = store.candidates(&mut Err).await?;
+    let Some(leader) = candidates.kvs.first().filter(|leader| is_earlier(leader)) else { return Ok(()) };
+    let key = String::from_utf8_lossy(&leader.key).into_owned();
+    (files.options.log)(&format!(
+        "{key} is of an earlier release, which cannot read the files: sending it to the back of the queue"
+    ));
+    let success = vec![request_of(Operation::Delete { key, end: String::new() })];
+    store.keyspace.txn(pb::TxnRequest { success, ..Default::default() }).await.map(drop)
+}
