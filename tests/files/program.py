@@ -128,7 +128,9 @@ class Program:
         actions += [self.reopen, self.crash, self.replace, self.overwrite, self.remove, self.move_away_and_back, self.lock_exclusively, self.write_unlocked]
         # With a rollback journal, a commit that is not stored cannot be read behind an open transaction.
         is_stored = self.digests.get(path) == digest_of_database(connection) and is_only_change
-        actions += [self.leave_open] * 3 * (self.uses_wal(connection) or is_stored)
+        # With a journal in memory, an open transaction leaves a database that no crash would survive.
+        survives = connection.execute("PRAGMA journal_mode").fetchone()[0] != "memory"
+        actions += [self.leave_open] * 3 * (self.uses_wal(connection) or (is_stored and survives))
         action = rng.choice(actions)
         self.digests[path] = digest_of_database(connection)
         action(path, connection, rng)
