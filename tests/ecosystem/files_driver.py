@@ -205,7 +205,9 @@ def run_faults(site, program, faults, seed, ports=(OUTER, INNER), flags=()):
         hosts.call(program.prepare, OUTER)
         with contextlib.closing(Writers(program, [host.ip for host in hosts.all], ports, seed)) as writers:
             for number, fault in enumerate(faults, 1):
+                end_disturbance = hosts.disturb_standby(rng)
                 writers.await_progress(rng, hosts.assert_running)
+                end_disturbance()
                 when = f"fault {number} ({fault} at {hosts.strike(fault, rng).ip})"
                 assert_kept(dict(writers.acknowledged), hosts.call(program.read, rng.choice(ports)), when)
                 print(f"{time.monotonic() - began:.0f} s: {when}: kept {len(writers.acknowledged)}", flush=True)

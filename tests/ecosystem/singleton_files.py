@@ -19,6 +19,7 @@ from cluster import HTTP
 from election import child_of, direct
 from processes import PATIENCE_SECONDS, ROOT, run, until
 from servers import OUTRIGGER, b64
+from standby import tamper
 
 OUTER, INNER, PROXY = 8000, 8090, 2479
 NOTES = "/api/collections/notes/records"
@@ -237,6 +238,24 @@ class Hosts:
         self.start()
         self.struck = None
         return leader
+
+    def disturb_standby(self, rng):
+        """Kills the next leader's wrapper, cuts it off, or tampers with its directory. Returns what ends that."""
+        queue = until("a standby", lambda: self.candidates()[1:])
+        (standby,) = (host for host in self.all if host.ip == queue[0][1])
+        fault = rng.choice(["kill", "cut", "tamper", "tamper", "nothing"])
+        if fault == "kill":
+            standby.kill()
+            standby.start()
+        if fault == "cut":
+            rng.choice([standby.link.requests, standby.link.responses]).clear()
+        if fault == "tamper":
+            # While it is frozen it cannot take over, after which the change would be a legitimate one.
+            send(signal.SIGSTOP, standby.wrapper_pid())
+            if self.election()[1] != standby.ip:
+                tamper(standby.directory, rng)
+            send(signal.SIGCONT, standby.wrapper_pid())
+        return standby.link.heal
 
     def close(self):
         for host in self.all:

@@ -75,42 +75,6 @@ def test_pocketbase_through_the_gate_beside_pocketbase_alone(site, rival):
         print("RESULT", *key, f"{statistics.median(values):.2f} ({min(values):.2f} to {max(values):.2f})")
 
 
-@pytest.mark.parametrize("mebibytes", [0, 100, 1000])
-def test_time_and_memory_by_the_size_of_the_files(site, mebibytes):
-    hosts = Hosts(site, puppet, member_flags=["--quota-bytes=3584MiB"])
-    source = site.folder / "source"
-    source.mkdir()
-    with contextlib.closing(sqlite3.connect(source / "a.db")) as database:
-        rows = f"WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {mebibytes * 256}) SELECT randomblob(4000) AS a FROM n"
-        database.executescript(f"PRAGMA journal_mode=WAL; CREATE TABLE t AS {rows}")
-    began = time.monotonic()
-    hosts.files("import", source)
-    imported = time.monotonic() - began
-    shutil.rmtree(source)
-    leader, failovers = hosts.start(), []
-    for _ in range(3):
-        began, token = time.monotonic(), hosts.election()[0]
-        leader.wrapper.child.terminate()
-        leader = hosts.leader(after=token)
-        failovers.append(time.monotonic() - began)
-        hosts.start()
-    restored = leader.wrapper.peak_bytes()
-    client = Client(leader)
-    client.socket.settimeout(600)
-    began = time.monotonic()
-    client.do("sqlite3.connect('a.db').executescript('UPDATE t SET a = randomblob(4000)')").do("open('after', 'w').close()")
-    rewritten = time.monotonic() - began
-    print(f"RESULT {mebibytes} MiB: import {imported:.1f} s, handover {statistics.median(failovers):.2f} s, rewrite {rewritten:.1f} s,", end=" ")
-    print(f"wrapper {restored >> 20} MiB, and {leader.wrapper.peak_bytes() >> 20} MiB after the rewrite")
-    began = time.monotonic()
-    leader.wrapper.child.terminate()
-    leader.wrapper.child.wait()
-    # Its new election key makes the revision that the next leader reads an older one, with as many deleted keys as pages.
-    leader.start()
-    until("a handover", lambda: any(host.is_serving() for host in hosts.all if host is not leader), 600)
-    print(f"RESULT {mebibytes} MiB: handover directly after the rewrite {time.monotonic() - began:.1f} s")
-
-
 def database_hosts(site, mebibytes):
     """The leader of new hosts, whose directory has a database of this size with one row in each page."""
     hosts, source = Hosts(site, puppet, "--ttl=60", member_flags=["--quota-bytes=3584MiB"]), site.folder / "source"

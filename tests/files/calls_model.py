@@ -1,7 +1,8 @@
 """Runs calls.py under `outrigger elect --files`, and checks every stored revision: calls_model.py OUTRIGGER ENDPOINT FOLDER SEED COUNT
 
 A revision must be the directory as it was at one moment. The revision that is read after some output has arrived must be of a moment
-after that output was sent. The gate and the program listen on the endpoint's loopback address. It needs only the standard library,
+after that output was sent. A standby that is disturbed all the time must take over with the last one.
+The gate and the program listen on the endpoint's loopback address. It needs only the standard library,
 because `make test` runs it.
 """
 
@@ -19,6 +20,7 @@ import time
 from pathlib import Path
 
 import calls
+from standby import Standby
 
 TIMEOUT_SECONDS = 120
 # Output that is released before its cut is stored then arrives while the cluster still lacks that cut.
@@ -74,6 +76,7 @@ def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> t
             time.sleep(0.02)
         assert gated.recv(1) == b"!"
         first, sent = revision(), {}
+        standby = stack.enter_context(contextlib.closing(Standby(outrigger, endpoint, f"calls-{seed}", folder, seed)))
         gated.sendall(b"!")
         outsider = stack.enter_context(subprocess.Popen([*program, str(calls.OUTSIDER)]))
         stack.callback(outsider.kill)
@@ -86,6 +89,9 @@ def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> t
             if times := [int(source.recv(MESSAGE_BYTES, socket.MSG_WAITALL)) for source in select.select(sources, [], [], 0.05)[0]]:
                 current = revision()
                 sent[current] = max(*times, sent.get(current, 0))
+        wrapper.kill()
+        wrapper.wait()
+        standby.take_over()
     return first, sent
 
 
@@ -126,6 +132,8 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
         assert possible, f"seed {seed}: output had arrived, but revision {revision} lacks a change that preceded it"
         earliest = min(begin for begin, _ in possible)
         shutil.rmtree(export)
+    for actor in range(calls.ACTORS):
+        assert calls.digest(folder / "standby", actor) == calls.digest(folder / "directory", actor), f"seed {seed}: the standby has other files"
     assert max(sent) - first > 3, "the calls were stored in too few cuts to prove anything"
     print(f"seed {seed}: {max(sent) - first + 1} revisions")
 

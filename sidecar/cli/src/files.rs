@@ -16,7 +16,7 @@ pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Out
         match verb {
             FilesVerb::Status(of) => status(endpoints, &of.election, output).await,
             FilesVerb::Export { to, rev } => {
-                note_export(&transfer::export(endpoints, &to.of.election, &to.destination, rev).await?);
+                note_export(&transfer::export(endpoints, &to.of.election, &to.destination, rev, note).await?);
                 Ok(())
             }
             FilesVerb::Import(args) => import(endpoints, args, output).await,
@@ -59,6 +59,7 @@ async fn import(endpoints: &Endpoints, args: ImportArgs, output: &mut Output) ->
         replace: args.replace,
         allow_damaged: args.allow_damaged,
         allow_outside_links: args.allow_outside_links,
+        note,
     };
     let Imported { count, bytes, top, replaced_revision } = transfer::import(endpoints, &args).await?;
     if let [only] = top.as_slice()

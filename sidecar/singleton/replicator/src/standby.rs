@@ -25,23 +25,26 @@ const RETRY_SHARE: u32 = 10;
 const ATTEMPTS: u32 = 100;
 /// How long the first attempt waits for a member that has started together with the wrapper.
 const MEMBER_START: Duration = Duration::from_secs(5);
+/// The same warning is not logged more often.
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 pub(crate) struct Standby<K> {
     files: Arc<Files<K>>,
     store: Store<K>,
     /// An unverified directory is left alone until then.
     retry_at: Instant,
-    /// The last warning, which is not repeated.
-    warning: String,
+    /// The last warning, and when it was logged.
+    warned: Option<(String, Instant)>,
 }
 
 impl<K: Keyspace> Files<K> {
     /// Follows the stored files from now on, whenever no run does. The result resolves once the directory has them, or cannot get them
-    /// now. Until then, this candidate would make clients wait for a download if it led.
+    /// now. Until then, this candidate would make clients wait for a download if it led. It is an error if they cannot be put into the
+    /// directory, because the candidate could then never take over.
     ///
     /// # Errors
     /// If the process has no thread left.
-    pub fn stand_by(self: &Arc<Self>) -> io::Result<oneshot::Receiver<()>> {
+    pub fn stand_by(self: &Arc<Self>) -> io::Result<oneshot::Receiver<Result<(), FilesError>>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let mut standby = Standby::new(self);
         let (first_attempt, has_ended) = oneshot::channel();
@@ -55,11 +58,14 @@ impl<K: Keyspace> Files<K> {
                 }
             };
             drop(standby.store.moment(0, &mut is_starting).await);
-            standby.attempt().await;
-            first_attempt.send(()).unwrap_or_default();
+            // Other failures may pass, or are the cluster's, which a leader reports.
+            let is_fatal = |error: &FilesError| matches!(error, FilesError::Directory(_));
+            drop(first_attempt.send(standby.attempt().await.err().filter(is_fatal).map_or(Ok(()), Err)));
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                standby.attempt().await;
+                if let Err(error) = standby.attempt().await {
+                    standby.warn(format!("this standby cannot follow the stored files: {error}"));
+                }
             }
         };
         std::thread::Builder::new()
@@ -71,42 +77,35 @@ impl<K: Keyspace> Files<K> {
 
 impl<K: Keyspace> Standby<K> {
     pub(crate) fn new(files: &Arc<Files<K>>) -> Self {
-        Self {
-            files: Arc::clone(files),
-            store: files.store.clone(),
-            retry_at: Instant::now(),
-            warning: String::new(),
-        }
+        Self { files: Arc::clone(files), store: files.store.clone(), retry_at: Instant::now(), warned: None }
     }
 
-    pub(crate) async fn attempt(&mut self) {
+    pub(crate) async fn attempt(&mut self) -> Result<(), FilesError> {
         let files = Arc::clone(&self.files);
         // An ending run needs the lock for its mirror.
         if files.status.is_leading() {
-            return;
+            return Ok(());
         }
         let mut mirror = files.mirror.lock().await;
         // A run takes the lock after it has begun, so none can start on the directory during this attempt.
         if files.status.is_leading() {
-            return;
+            return Ok(());
         }
         if let Some(doubt) = mirror.as_mut().and_then(Mirror::check) {
             self.warn(doubt);
         }
         let (began, was_verified) = (Instant::now(), mirror.as_ref().is_some_and(Mirror::is_verified));
-        match self.follow(&mut mirror).await {
-            Ok(false) => return,
-            Ok(true) if was_verified => return,
-            Ok(true) | Err(FilesError::Cluster(_)) => {}
-            Err(error) => self.warn(format!("this standby cannot follow the stored files: {error}")),
+        let followed = self.follow(&mut mirror).await;
+        if followed.as_ref().map_or(true, |has_loaded| *has_loaded && !was_verified) {
+            self.retry_at = Instant::now() + began.elapsed().min(Duration::from_secs(60)) * (RETRY_SHARE - 1);
         }
-        self.retry_at = Instant::now() + began.elapsed().min(Duration::from_secs(60)) * (RETRY_SHARE - 1);
+        // The campaign reports an outage.
+        followed.err().filter(|error| !matches!(error, FilesError::Cluster(_))).map_or(Ok(()), Err)
     }
 
     /// Returns whether it has loaded anything.
     async fn follow(&mut self, mirror: &mut Option<Mirror>) -> Result<bool, FilesError> {
         let (files, store) = (&*self.files, &mut self.store);
-        // The campaign reports an outage.
         let Ok(moment) = store.moment(0, &mut Err).await else { return Ok(false) };
         let monitor = files.next_monitor()?;
         let Some(head) = moment.head.as_ref().map(|head| Head::parse(&head.value)).transpose()? else {
@@ -142,9 +141,9 @@ impl<K: Keyspace> Standby<K> {
     }
 
     fn warn(&mut self, warning: String) {
-        if warning != self.warning {
+        if self.warned.as_ref().is_none_or(|(last, at)| *last != warning || at.elapsed() >= REPEAT_AFTER) {
             (self.files.options.log)(&format!("warning: {warning}"));
-            self.warning = warning;
+            self.warned = Some((warning, Instant::now()));
         }
     }
 }

@@ -48,7 +48,7 @@ async fn lead(files: &Files<InMemory>) -> Replicator<'_, InMemory> {
 }
 
 async fn follow(files: &Arc<Files<InMemory>>) {
-    Standby::new(files).attempt().await;
+    Standby::new(files).attempt().await.unwrap();
 }
 
 fn paths(root: &Path) -> Vec<PathBuf> {

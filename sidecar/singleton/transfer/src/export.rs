@@ -85,7 +85,7 @@ fn parent_of_new(to: &Path) -> Result<&Path, TransferError> {
     Err(TransferError::Destination { to: to.to_owned(), problem })
 }
 
-/// Writes the files as they were at `revision`, or the latest for 0. See [`Export::new`] for `to`.
+/// Writes the files as they were at `revision`, or the latest for 0. See [`Export::new`] for `to`. `note` shows the progress.
 ///
 /// # Errors
 /// If the files cannot be read or written.
@@ -94,8 +94,9 @@ pub async fn export(
     election: &str,
     to: &Path,
     revision: i64,
+    note: fn(&str),
 ) -> Result<Head, TransferError> {
-    let mut store = Store::new(Members::new(endpoints), election);
+    let mut store = Store::new(Members::noting(endpoints, note), election);
     let export = Export::new(election, to)?;
     match store.download(revision, export.draft.path(), &mut give_up_after(ATTEMPTS)).await {
         Ok(downloaded) => export.finish(downloaded),

@@ -41,7 +41,7 @@ pub struct Imported {
 /// # Errors
 /// If the source is refused, or cannot be stored.
 pub async fn import(endpoints: &Endpoints, args: &ImportOptions) -> Result<Imported, TransferError> {
-    let mut store = Store::new(Members::new(endpoints), &args.election);
+    let mut store = Store::new(Members::noting(endpoints, args.note), &args.election);
     store.owner.clone_from(&args.owner);
     let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;

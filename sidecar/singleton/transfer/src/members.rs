@@ -1,6 +1,6 @@
 //! The files' requests to the cluster. After a failure, the next attempt goes to another member.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints};
 use outrigger_proto::etcdserverpb as pb;
@@ -15,6 +15,7 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A failure in the middle of a download may start it again, so a busy member gets more time.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The replicator's [`Keyspace`] on the members of a cluster.
 #[derive(Debug)]
@@ -23,6 +24,15 @@ pub struct Members {
     endpoints: Vec<Endpoints>,
     connection: Option<Asked<ClientChannel>>,
     failures: u32,
+    progress: Option<Progress>,
+}
+
+/// Tells a person who waits for a long transfer how far it is.
+#[derive(Debug)]
+struct Progress {
+    note: fn(&str),
+    bytes: usize,
+    noted_at: Instant,
 }
 
 impl Members {
@@ -31,7 +41,21 @@ impl Members {
         let mut each: Vec<Endpoints> = endpoints.each().collect();
         // Connecting then says which flag is missing.
         each.extend(each.is_empty().then(|| endpoints.clone()));
-        Self { endpoints: each, connection: None, failures: 0 }
+        Self { endpoints: each, connection: None, failures: 0, progress: None }
+    }
+
+    /// The same, with a line for `note` every ten seconds of a transfer.
+    pub(super) fn noting(endpoints: &Endpoints, note: fn(&str)) -> Self {
+        Self { progress: Some(Progress { note, bytes: 0, noted_at: Instant::now() }), ..Self::new(endpoints) }
+    }
+
+    fn count(&mut self, message: &impl prost::Message) {
+        let Some(progress) = &mut self.progress else { return };
+        progress.bytes += message.encoded_len();
+        if progress.noted_at.elapsed() >= PROGRESS_INTERVAL {
+            progress.noted_at = Instant::now();
+            (progress.note)(&format!("{} MiB transferred so far, after compression", progress.bytes >> 20));
+        }
     }
 
     /// One attempt. After a failure, the next one goes to another member.
@@ -96,7 +120,7 @@ impl Members {
 /// A connection belongs to the runtime of one thread, so a clone makes its own.
 impl Clone for Members {
     fn clone(&self) -> Self {
-        Self { endpoints: self.endpoints.clone(), connection: None, failures: 0 }
+        Self { endpoints: self.endpoints.clone(), connection: None, failures: 0, progress: None }
     }
 }
 
@@ -115,12 +139,14 @@ impl Keyspace for Members {
         };
         let mut parts = self.call(open).await?.into_inner();
         while let Some(part) = self.next_part(&mut parts).await? {
+            self.count(&part);
             part.range_response.unwrap_or_default().kvs.into_iter().try_for_each(&mut *take)?;
         }
         Ok(())
     }
 
     async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Failure> {
+        self.count(&request);
         Ok(self.call(async |channel| KvClient::new(channel).txn(request).await).await?.into_inner())
     }
 

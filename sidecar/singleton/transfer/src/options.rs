@@ -23,4 +23,6 @@ pub struct ImportOptions {
     pub allow_damaged: bool,
     /// Symbolic links may lead out of the program's directory.
     pub allow_outside_links: bool,
+    /// Shows the progress.
+    pub note: fn(&str),
 }

@@ -46,7 +46,7 @@ pub use self::options::{
     Check, Hook, Options, Protocol, Request, Scheduling, Startup, TIMEOUT_VARIABLE, Watchdog,
 };
 use self::run::End;
-use self::state::State;
+use self::state::{Standing, State};
 use self::supervisor::Supervisor;
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
@@ -93,9 +93,12 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
     }
     if let Some(files) = &files {
         // A candidate that had yet to download the files would make the clients wait.
+        state.send_modify(|state| {
+            state.standing = Standing::Outside("it is getting the program's files".to_owned())
+        });
         let is_warm = files.stand_by().map_err(outrigger_replicator::FilesError::System)?;
         tokio::select! {
-            _ = is_warm => {}
+            followed = is_warm => followed.unwrap_or(Ok(()))?,
             // It ends at once if the wrapper is told to stop.
             end = supervisor.run_once() => if let End::Exit(code) = end? { return Ok(code) },
         }
