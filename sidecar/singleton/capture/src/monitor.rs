@@ -141,6 +141,12 @@ impl Monitor {
         (self.wake)();
     }
 
+    /// Whether its run is [over](Self::end).
+    #[must_use]
+    pub fn is_ended(&self) -> bool {
+        self.lock().is_ended
+    }
+
     /// Whether a cut is needed for output that waits.
     #[must_use]
     pub fn has_waiters(&self) -> bool {

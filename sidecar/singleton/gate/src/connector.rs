@@ -1,41 +1,41 @@
-//! Connects to one port of the program.
+//! Connects one route's clients to the program, or to the successor.
 //!
-//! All these connections have the same two IPs, so each needs a local port of its own, and keeps it for a minute after its end
+//! All connections to the program have the same two IPs, so each needs a local port of its own, and keeps it for a minute after its end
 //! (`TIME_WAIT`). Linux then refuses to choose that port again, except on loopback, but accepts it if it is asked for by number. So the
 //! gate uses the ports of its earlier connections.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep};
 
-use crate::route::Address;
+use crate::route::{Address, Entrance};
 
 /// A port is used again only after this many others, by when the program has usually closed its end.
 const RESTING_PORTS: usize = 128;
-/// How long a client waits for a program that has never listened, and when that is reported.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-const START_WARNING: Duration = Duration::from_secs(5);
+/// When it is reported that a client waits for a destination that does not listen.
+const WARN_AFTER: Duration = Duration::from_secs(5);
 const RETRY_INTERVALS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
 
 #[derive(Debug)]
 pub(crate) struct Connector {
+    outer: SocketAddr,
     inner: Address,
     /// For each of the program's addresses, the local ones of connections that have ended, oldest first. There are never more than were
     /// open at once, and the resting ones.
     free: Mutex<HashMap<SocketAddr, VecDeque<SocketAddr>>>,
-    has_connected: AtomicBool,
-    has_warned: AtomicBool,
+    /// The address of the last warning.
+    warned_of: Mutex<Option<SocketAddr>>,
+    warn: fn(&str),
 }
 
 impl Connector {
-    pub(crate) fn new(inner: Address) -> Self {
-        Self { inner, free: Mutex::default(), has_connected: false.into(), has_warned: false.into() }
+    pub(crate) fn new(outer: SocketAddr, inner: Address, warn: fn(&str)) -> Self {
+        Self { outer, inner, free: Mutex::default(), warned_of: Mutex::default(), warn }
     }
 
     /// Some programs trust whatever comes from loopback, so the default is the IP that the client has used.
@@ -43,23 +43,41 @@ impl Connector {
         SocketAddr::new(self.inner.ip.unwrap_or(own_ip), self.inner.port)
     }
 
-    /// While the program starts, this waits for it. A reset would leave the client in doubt whether its request has run.
-    pub(crate) async fn connect(&self, address: SocketAddr, warn: impl Fn(&str)) -> io::Result<TcpStream> {
+    /// The successor's entrance to the same port of the program. Its own number may differ, and may lead elsewhere here.
+    pub(crate) fn entrance(&self, successor: &[Entrance]) -> Option<SocketAddr> {
+        let same = successor.iter().filter(|entrance| entrance.program == self.inner.port);
+        same.map(|entrance| entrance.gate).min_by_key(|gate| gate.port() != self.outer.port())
+    }
+
+    /// Whether `address` leads back here, as that of an earlier process on this host does.
+    pub(crate) fn is_own(&self, address: SocketAddr) -> bool {
+        let is_local = || {
+            // This sends nothing. The kernel reaches a local address from that same one.
+            let any: IpAddr =
+                if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            let source =
+                UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address).and(socket.local_addr()));
+            address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
+        };
+        address == self.outer
+            || (address.port() == self.outer.port() && self.outer.ip().is_unspecified() && is_local())
+    }
+
+    /// Tries until it succeeds. A reset would leave the client in doubt whether its request has run.
+    pub(crate) async fn connect(&self, address: SocketAddr, whom: &str) -> TcpStream {
         let ([mut pause, longest_pause], began) = (RETRY_INTERVALS, Instant::now());
         loop {
-            let is_starting = !self.has_connected.load(Ordering::Relaxed) && began.elapsed() < START_TIMEOUT;
-            match self.connect_once(address).await {
-                Err(error) if is_starting => {
-                    if began.elapsed() >= START_WARNING && !self.has_warned.swap(true, Ordering::Relaxed) {
-                        warn(&format!(
-                            "the gate cannot reach the program at {address} yet ({error}): it must listen on that address"
-                        ));
-                    }
-                    sleep(pause).await;
-                    pause = longest_pause.min(pause * 2);
-                }
-                result => return result.inspect(|_| self.has_connected.store(true, Ordering::Relaxed)),
+            let error = match self.connect_once(address).await {
+                Ok(stream) => return stream,
+                Err(error) => error,
+            };
+            if began.elapsed() >= WARN_AFTER && self.warned_of.lock().replace(address) != Some(address) {
+                (self.warn)(&format!(
+                    "the gate cannot reach {whom} at {address} yet ({error}): it must listen on that address"
+                ));
             }
+            sleep(pause).await;
+            pause = longest_pause.min(pause * 2);
         }
     }
 

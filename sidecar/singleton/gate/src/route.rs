@@ -1,7 +1,7 @@
 //! Where the gate listens, and where the program does.
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::{fmt, io};
 
 use socket2::{Domain, Socket, Type};
 
@@ -23,6 +23,30 @@ pub struct Address {
     pub ip: Option<IpAddr>,
     /// The port.
     pub port: u16,
+}
+
+/// Where other candidates reach a route. It is written as `10.0.0.1:80=8080`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entrance {
+    /// Where the gate listens.
+    pub gate: SocketAddr,
+    /// The program's port.
+    pub program: u16,
+}
+
+impl Entrance {
+    /// The inverse of `to_string`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (gate, program) = text.split_once('=')?;
+        Some(Self { gate: gate.parse().ok()?, program: program.parse().ok()? })
+    }
+}
+
+impl fmt::Display for Entrance {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}={}", self.gate, self.program)
+    }
 }
 
 /// A route that takes connections.
@@ -70,6 +94,13 @@ impl Route {
             return Err("the gate would connect to itself: give the program another port".to_owned());
         }
         Ok(route)
+    }
+
+    /// `None` if neither the route nor `own_ip` says where this host is.
+    #[must_use]
+    pub fn entrance(self, own_ip: Option<IpAddr>) -> Option<Entrance> {
+        let ip = self.outer.ip.filter(|ip| !ip.is_unspecified()).or(own_ip)?;
+        Some(Entrance { gate: SocketAddr::new(ip, self.outer.port), program: self.inner.port })
     }
 
     /// Listens on the outer address. Without an IP, that is all of IPv6 and IPv4, or of IPv4 on a host without IPv6.

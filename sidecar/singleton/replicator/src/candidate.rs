@@ -83,6 +83,8 @@ impl<K: Keyspace> Files<K> {
     /// The monitor that the standby watches the directory with, and that the next run will have.
     pub(crate) fn next_monitor(&self) -> Result<Arc<Monitor>, FilesError> {
         let (mut spare, wanted) = (self.spare.lock(), Arc::clone(&self.wanted));
+        // A run that was given up before it began has not replaced its monitor.
+        spare.take_if(|monitor| monitor.is_ended());
         let monitor =
             spare.take().map_or_else(|| self.directory.monitor(Box::new(move || wanted.notify_one())), Ok)?;
         Ok(Arc::clone(spare.insert(monitor)))

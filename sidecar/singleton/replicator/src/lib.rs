@@ -1,7 +1,8 @@
 //! Stores a singleton's files in the cluster (docs/internals/adr/0029-singleton-files.md).
 //!
-//! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a [`Session`] with two threads: one stores the changes, and the
-//! other is the gate. [`import`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
+//! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a
+//! [`Session`] with a thread that stores the changes.
+//! [`import`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
 
 mod candidate;
 mod download;
@@ -25,7 +26,7 @@ pub use download::{Download, Downloaded};
 pub use error::{Failure, FailureKind, FilesError};
 pub use import::import;
 pub use keyspace::Keyspace;
-pub use session::{Session, Stage};
+pub use session::{Session, Stage, Stored};
 pub use status::Status;
 pub use store::{OnFailure, Store, compare, give_up_after, put};
 

@@ -1,6 +1,6 @@
-//! The wrapper's handle on the threads that serve one run's files.
+//! The wrapper's handle on the thread that stores one run's files.
 //!
-//! They do not share the wrapper's runtime, so neither a large cut nor a flood of clients can delay the renewal of the lease.
+//! It does not share the wrapper's runtime, so a large cut cannot delay the renewal of the lease.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use outrigger_capture::{Handover, Monitor, Program, Relayed};
 use outrigger_files::Fence;
 use outrigger_gate::Barrier;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use crate::candidate::Files;
 use crate::error::FilesError;
@@ -28,9 +28,9 @@ pub enum Stage {
     Preparing,
     /// The directory has the stored files.
     Serving,
-    /// Another candidate or an import has the files, or must have them. The gate is closed.
+    /// Another candidate or an import has the files, or must have them. No output passes.
     Superseded,
-    /// This host cannot serve the files, for a reason that is in the log. The gate is closed.
+    /// This host cannot serve the files, for a reason that is in the log. No output passes.
     Failed,
 }
 
@@ -43,29 +43,14 @@ pub struct Session {
     handover: Option<String>,
     is_gate_only: bool,
     stage: watch::Receiver<Stage>,
-    /// Setting it closes the gate after the last responses.
-    is_draining: watch::Sender<bool>,
-    /// Setting it ends both threads at once.
-    is_aborted: watch::Sender<bool>,
-    /// Each thread has a sender, and sends nothing.
-    threads: mpsc::Receiver<()>,
-}
-
-/// The threads' ends of a session's channels.
-#[derive(Clone)]
-struct Channels {
-    barrier: Stored,
-    stage: watch::Sender<Stage>,
-    is_draining: watch::Receiver<bool>,
-    is_aborted: watch::Sender<bool>,
-    _thread: mpsc::Sender<()>,
+    /// Dropping it ends the thread.
+    abort: oneshot::Sender<()>,
 }
 
 /// Lets output pass once the changes before it are stored.
 #[derive(Clone, Debug)]
-struct Stored {
+pub struct Stored {
     monitor: Arc<Monitor>,
-    log: fn(&str),
 }
 
 impl<K: Keyspace> Files<K> {
@@ -74,78 +59,50 @@ impl<K: Keyspace> Files<K> {
     /// # Errors
     /// If the process has no thread or inotify instance left.
     pub fn start(self: &Arc<Self>, fence: Fence) -> Result<Session, FilesError> {
-        let barrier = Stored { monitor: self.next_monitor()?, log: self.options.log };
-        self.status.begin_run(fence.token, Arc::clone(&barrier.monitor));
-        let (thread, threads) = mpsc::channel(1);
-        let is_draining = watch::Sender::new(false);
-        let channels = Channels {
-            barrier: barrier.clone(),
-            stage: watch::Sender::new(Stage::Preparing),
-            is_draining: is_draining.subscribe(),
-            is_aborted: watch::Sender::new(false),
-            _thread: thread,
-        };
+        let monitor = self.next_monitor()?;
+        self.status.begin_run(fence.token, Arc::clone(&monitor));
+        let (stage, (abort, aborted)) = (watch::Sender::new(Stage::Preparing), oneshot::channel());
         let session = Session {
             status: self.status.clone(),
-            barrier,
+            barrier: Stored { monitor: Arc::clone(&monitor) },
             handover: None,
             is_gate_only: self.options.is_gate_only,
-            stage: channels.stage.subscribe(),
-            is_draining,
-            is_aborted: channels.is_aborted.clone(),
-            threads,
+            stage: stage.subscribe(),
+            abort,
         };
-        let files = Arc::clone(self);
-        channels.spawn("files", async move |channels| {
-            let started = Replicator::start(&files, Arc::clone(&channels.barrier.monitor), fence).await;
-            if let Err(FilesError::EarlierCandidate(_)) = started {
-                tokio::time::sleep(YIELD_PAUSE).await;
-            }
-            let replicator = started?;
-            let listeners =
-                files.options.routes.iter().map(|route| route.listen()).collect::<Result<_, _>>()?;
-            channels.spawn("gate", async move |channels: &Channels| {
-                Ok(outrigger_gate::serve(listeners, channels.barrier.clone(), channels.is_draining.clone())
-                    .await?)
-            })?;
-            channels.stage.send_replace(Stage::Serving);
-            let Err(error) = replicator.run().await;
-            Err(error)
-        })?;
-        Ok(session)
-    }
-}
-
-impl Channels {
-    /// Runs `work` on a new thread. When one thread ends, the other does too.
-    fn spawn(
-        &self,
-        name: &str,
-        work: impl AsyncFnOnce(&Self) -> Result<(), FilesError> + Send + 'static,
-    ) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let channels = self.clone();
+        let files = Arc::clone(self);
         let run = move || {
-            let mut is_aborted = channels.is_aborted.subscribe();
-            let result = runtime.block_on(async {
+            let replicate = async {
+                let started = Replicator::start(&files, Arc::clone(&monitor), fence).await;
+                if let Err(FilesError::EarlierCandidate(_)) = started {
+                    tokio::time::sleep(YIELD_PAUSE).await;
+                }
+                let replicator = started?;
+                stage.send_replace(Stage::Serving);
+                replicator.run().await
+            };
+            let failure = runtime.block_on(async {
                 tokio::select! {
-                    result = work(&channels) => result,
-                    _ = is_aborted.wait_for(|is_aborted| *is_aborted) => Ok(()),
+                    Err(error) = replicate => Some(error),
+                    _ = aborted => None,
                 }
             });
-            if let Err(error) = result {
-                (channels.barrier.log)(&outrigger_text::error_chain(&error));
+            // The gate outlasts this thread.
+            monitor.end();
+            if let Some(error) = failure {
+                (files.options.log)(&outrigger_text::error_chain(&error));
                 let gives_way = matches!(
                     error,
                     FilesError::Superseded(_) | FilesError::Deleted | FilesError::EarlierCandidate(_)
                 );
-                channels.stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
+                stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
             }
-            channels.is_aborted.send_replace(true);
-            // This closes the connections, which must precede the end of `channels`.
             runtime.shutdown_background();
+            drop(stage);
         };
-        std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
+        std::thread::Builder::new().name("files".to_owned()).spawn(run)?;
+        Ok(session)
     }
 }
 
@@ -177,26 +134,29 @@ impl Session {
         self.barrier.monitor.observe(program, handover).map(|()| self.handover.clone())
     }
 
-    /// Stores what the program has left, and sends its last responses. It never resolves if that is impossible.
-    pub async fn drain(&mut self) {
-        if !*self.is_draining.borrow() && !self.barrier.wait().await {
+    /// What the gate's responses wait for.
+    #[must_use]
+    pub fn barrier(&self) -> Stored {
+        self.barrier.clone()
+    }
+
+    /// Stores what the program has left. It never resolves if that is impossible.
+    pub async fn drain(&self) {
+        if !self.barrier.wait().await {
             std::future::pending::<()>().await;
         }
-        self.is_draining.send_replace(true);
-        self.threads.recv().await;
     }
 
     /// Whether [`Self::drain`] may still succeed.
     #[must_use]
     pub fn can_drain(&self) -> bool {
-        *self.is_draining.borrow()
-            || (self.stage() == Stage::Serving && self.status.report().blocked.is_none())
+        self.stage() == Stage::Serving && self.status.report().blocked.is_none()
     }
 
-    /// Resets the remaining connections, and waits until nothing touches the directory.
+    /// Waits until nothing touches the directory.
     pub async fn end(mut self) {
-        self.is_aborted.send_replace(true);
-        self.threads.recv().await;
+        drop(self.abort);
+        while self.stage.changed().await.is_ok() {}
         if let Some(name) = &self.handover {
             Handover::cancel(name);
         }
@@ -219,9 +179,5 @@ impl Barrier for Stored {
 
     fn connected(&self, gate: SocketAddr, program: SocketAddr) -> Relayed {
         self.monitor.relay(gate, program)
-    }
-
-    fn warn(&self, text: &str) {
-        (self.log)(text);
     }
 }

@@ -108,6 +108,7 @@ impl<K: Keyspace> Standby<K> {
         let (files, store) = (&*self.files, &mut self.store);
         let Ok(moment) = store.moment(0, &mut Err).await else { return Ok(false) };
         let monitor = files.next_monitor()?;
+        mirror.take_if(|mirror| !mirror.belongs_to(&monitor));
         let Some(head) = moment.head.as_ref().map(|head| Head::parse(&head.value)).transpose()? else {
             return Ok(false);
         };

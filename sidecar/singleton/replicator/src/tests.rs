@@ -190,6 +190,11 @@ async fn a_takeover_touches_only_what_has_changed_and_a_foreign_change_is_report
     assert!(state(&roots[1]) == state(&roots[0]) && roots[1].join("cache.tmp").exists());
     assert!(LOG.take()[0].contains("1/ballast\" for writing, but only the leader's changes are stored"));
 
+    // A run that is given up before it has begun must not leave its monitor to the next.
+    second.next_monitor().unwrap().end();
+    follow(&second).await;
+    assert!(!second.next_monitor().unwrap().is_ended());
+
     drop(replicator);
     let bytes_read = || {
         let account = fs::read_to_string("/proc/thread-self/io").unwrap();

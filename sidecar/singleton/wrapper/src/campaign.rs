@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use outrigger_connect::ConnectError;
+use outrigger_gate::Entrance;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_settings::singleton::{KEY_SUFFIX, Phase};
 use tokio::sync::watch;
@@ -16,7 +17,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::election::{Election, Entry, Found, Member as _};
-use super::state::{Leadership, Standing, State};
+use super::state::{Leadership, Standing, State, Successor};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -24,6 +25,8 @@ pub(super) struct Candidacy {
     pub(super) election: String,
     /// The candidate's name, with which its value begins.
     pub(super) name: String,
+    /// Where its gate listens while it leads. The key names them, because earlier releases parse the value.
+    pub(super) entrances: Vec<Entrance>,
     pub(super) is_in_pod: bool,
     /// Records the key for the container's next process.
     pub(super) key_file: Option<PathBuf>,
@@ -98,15 +101,24 @@ impl<'a, E: Election> Candidate<'a, E> {
         self.state.send_modify(|state| state.token = None);
     }
 
-    /// Keeps the leader's phase up to date while a condition holds, without being a candidate.
-    pub(super) async fn follow_leader_while(&self, holds: impl Fn(&State) -> bool) {
-        while holds(&self.state.borrow()) {
+    /// Keeps what is known of the leader up to date, without being a candidate.
+    pub(super) async fn follow_leader(&mut self) -> Infallible {
+        let mut read_at = self.now();
+        loop {
             let read = async {
                 let asked = self.election.connect().await?;
                 asked.read(asked.client.read(None)).await
             };
-            if let Ok(Found { leader, .. }) = read.await {
-                self.state.send_modify(|state| state.other_leader = leader.as_ref().and_then(phase));
+            match read.await {
+                Ok(Found { leader, .. }) => {
+                    read_at = self.now();
+                    self.state.send_modify(|state| note_other_leader(state, leader.as_ref()));
+                }
+                Err(error) => self.election.turn_from(&error),
+            }
+            // The whole cluster may have stopped.
+            if self.now() >= read_at + self.base_ttl && self.state.borrow().successor == Successor::Awaited {
+                self.state.send_modify(|state| state.successor = Successor::Nobody);
             }
             sleep(RETRY_AFTER).await;
         }
@@ -169,7 +181,8 @@ impl<'a, E: Election> Candidate<'a, E> {
     async fn register(&mut self, member: &E::Member) -> Result<(), Status> {
         let ttl = self.base_ttl;
         let lease = member.grant(ttl).await?;
-        let key = format!("{}/{lease:x}{KEY_SUFFIX}", self.candidacy.election);
+        let entrances = String::from_iter(self.candidacy.entrances.iter().map(|it| format!("@{it}")));
+        let key = format!("{}/{lease:x}{entrances}{KEY_SUFFIX}", self.candidacy.election);
         (self.key, self.ttl) = (Some(key.clone()), Some(ttl));
         let entry = self.entry(lease);
         member.enter(self.former_key.as_deref(), &key, entry).await?;
@@ -195,7 +208,11 @@ impl<'a, E: Election> Candidate<'a, E> {
         }
         self.state.send_modify(|state| {
             state.token = Some(own.create_revision);
-            state.other_leader = phase(&leader).filter(|_| leader.key != own.key);
+            if leader.key == own.key {
+                (state.other_leader, state.successor) = (None, Successor::Awaited);
+            } else {
+                note_other_leader(state, Some(&leader));
+            }
         });
         if leader.key != own.key {
             let value = String::from_utf8_lossy(&leader.value);
@@ -280,6 +297,21 @@ impl<'a, E: Election> Candidate<'a, E> {
             self.last_logged = text;
         }
     }
+}
+
+/// A leader gets clients only once it has said that it serves. By then it has forgotten its own predecessor, so each gate that a
+/// connection passes has a later token than the one before, and there is no loop. A wrapper without phases never both forwards and campaigns.
+fn note_other_leader(state: &mut State, leader: Option<&KeyValue>) {
+    state.other_leader = leader.and_then(phase);
+    state.successor = match (leader, state.other_leader) {
+        (None, _) => Successor::Nobody,
+        (Some(_), Some(Phase::Standby | Phase::Starting | Phase::Stopping)) => Successor::Awaited,
+        (Some(leader), Some(Phase::Ready | Phase::Verified | Phase::Held) | None) => {
+            let key = String::from_utf8_lossy(&leader.key);
+            let name = key.trim_end_matches(KEY_SUFFIX).rsplit('/').next().unwrap_or_default();
+            Successor::Serving(name.split('@').filter_map(Entrance::parse).collect())
+        }
+    };
 }
 
 fn phase(candidate: &KeyValue) -> Option<Phase> {

@@ -3,6 +3,7 @@
 use outrigger_replicator::{Session, Stage};
 use rustix::process::Signal;
 
+use super::handover::Clients;
 use super::run::End;
 use super::state::Leadership;
 use super::supervisor::Supervisor;
@@ -38,11 +39,11 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Stores the last changes, for as long as this process leads and makes progress.
-    pub(super) async fn store_last_changes(&mut self, session: &mut Session, held: &Leadership) {
+    /// Stores the last changes, for as long as this process leads and makes progress. Then it sends the last responses.
+    pub(super) async fn store_last_changes(&self, session: &Session, clients: Clients, held: &Leadership) {
         while session.can_drain() && now() < self.state.borrow().deadlines(held.token).kill {
             if tokio::time::timeout(TICK, session.drain()).await.is_ok() {
-                return;
+                return clients.finish().await;
             }
         }
         // That was logged already.

@@ -11,7 +11,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
-use super::{TICK, check, control, cpu, log, seconds, watchdog};
+use super::{DRAIN_TICK, TICK, check, control, cpu, log, seconds, watchdog};
 use crate::error::{Result, WrapperError};
 use crate::options::{Hook, Request, TIMEOUT_VARIABLE};
 
@@ -33,15 +33,16 @@ pub fn hook(verb: Hook) -> Result<()> {
             // The sidecar drains whatever the application's container does.
             exec(&command, None)
         }
-        Hook::Ask { socket, request, delay, command } => {
+        Hook::Ask { socket, request, delay, command } => loop {
             match control::ask(&socket, request, delay)
                 .map_err(|error| WrapperError::NoResponse(Box::new(error)))?
             {
-                Response::Run => run_for(request, command),
-                Response::Skip | Response::Wait => Ok(()),
-                Response::Fail(reason) => Err(WrapperError::FailedByWrapper(reason)),
+                Response::Run => return run_for(request, command),
+                Response::Skip => return Ok(()),
+                Response::Wait => std::thread::sleep(DRAIN_TICK),
+                Response::Fail(reason) => return Err(WrapperError::FailedByWrapper(reason)),
             }
-        }
+        },
         Hook::Check(args) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime

@@ -11,6 +11,7 @@ mod election;
 mod error;
 mod etcd;
 mod files;
+mod handover;
 mod hooks;
 mod ids;
 mod log;
@@ -51,6 +52,9 @@ use self::supervisor::Supervisor;
 
 /// The longest wait between two readings of the clock, because timers stand still during a suspend.
 const TICK: Duration = Duration::from_millis(100);
+
+/// How often it is checked whether the gate's connections are done. New clients wait meanwhile.
+const DRAIN_TICK: Duration = Duration::from_millis(20);
 
 /// What all runs of a wrapper share.
 type Files = outrigger_replicator::Files<Members>;
@@ -108,32 +112,46 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
             refused = candidate.campaign() => return Err(refused.into()),
             end = supervisor.run_once() => end,
         };
-        match end {
+        let code = match end {
             // The program may still run, so the lease is left to expire. Printing the error in the usual way could block the exit.
             Err(error) => {
                 log(&error_chain(&error));
                 return Ok(1);
             }
-            Ok(End::Requeue) => candidate.requeue(),
-            Ok(End::Exit(code)) => {
-                candidate.resign().await;
-                return Ok(code);
+            Ok(End::Requeue) => {
+                supervisor.before_requeue().await;
+                candidate.requeue();
+                continue;
             }
-            Ok(End::Withdraw) => {
-                candidate.resign().await;
-                // The kubelet stops the sidecar once this process has exited.
-                candidate.follow_leader_while(|state| state.keeps_quorum(now())).await;
-                // An exit would kill the preStop hook. The image chooses the signal that follows it.
-                supervisor.any_signal().await;
-                return Ok(0);
+            Ok(End::Exit(code)) => Some(code),
+            Ok(End::Withdraw) => None,
+        };
+        candidate.resign().await;
+        let leave = async {
+            supervisor.see_clients_off().await;
+            // The kubelet stops the sidecar once this process has exited.
+            while code.is_none() && state.borrow().keeps_quorum(now()) {
+                tokio::time::sleep(TICK).await;
             }
+        };
+        tokio::select! {
+            biased;
+            () = leave => {}
+            never = candidate.follow_leader() => match never {},
         }
+        if code.is_none() {
+            // An exit would kill the preStop hook. The image chooses the signal that follows it.
+            supervisor.any_signal().await;
+        }
+        return Ok(code.unwrap_or(0));
     }
 }
 
 fn candidacy(args: &Options) -> Candidacy {
     let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let pod_ip = args.socket.as_ref().and_then(|_| std::env::var("OUTRIGGER_POD_IP").ok()?.parse().ok());
     Candidacy {
+        entrances: args.routes().iter().filter_map(|route| route.entrance(pod_ip)).collect(),
         election: args.name.clone(),
         name: args.value.clone().unwrap_or_else(host),
         is_in_pod: args.socket.is_some(),

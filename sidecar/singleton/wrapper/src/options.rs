@@ -28,6 +28,12 @@ pub struct Options {
     pub startup: Startup,
 }
 
+impl Options {
+    pub(crate) fn routes(&self) -> &[outrigger_gate::Route] {
+        self.files.as_ref().map_or(&[], |files| &files.routes)
+    }
+}
+
 /// The program's startup probe. The kubelet would run it only once, while the pod is a standby.
 #[derive(Debug)]
 pub struct Startup {

@@ -1,7 +1,7 @@
 //! Decides how one run of the program ends. Pure: the supervisor passes in what it has observed, and carries out the action.
 //!
 //! A program must have exited before its lease can expire. Within that limit it is stopped as a container would be: the preStop hook,
-//! a signal to the main process, the grace period, and then SIGKILL.
+//! a signal to the main process, the grace period, and then SIGKILL. Before a planned stop, the gate's connections get a bounded time.
 
 #[cfg(test)]
 mod tests;
@@ -12,6 +12,9 @@ use super::state::Deadlines;
 
 /// How long the other processes get to end by themselves after the main one, so that a `tee` can write the last output.
 const LINGER: Duration = Duration::from_millis(300);
+
+/// How long the gate's busy connections delay a planned stop.
+pub(super) const DRAIN: Duration = Duration::from_secs(5);
 
 /// What the wrapper does once no program runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +59,20 @@ pub(super) struct Observed {
     pub(super) is_handover_requested: bool,
     /// See [`Cause::Failed`].
     pub(super) has_failed: bool,
+    /// A connection through the gate is busy.
+    pub(super) has_busy_clients: bool,
     pub(super) is_pre_stop_running: bool,
     /// That of the main process.
     pub(super) exit_code: Option<u8>,
     /// No process of the program is left.
     pub(super) is_gone: bool,
+}
+
+impl Observed {
+    /// Whether the run has a reason to end.
+    pub(super) fn is_ending(&self) -> bool {
+        self.is_stopping || first_cause(self, self.now >= self.deadlines.terminate).is_some()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,18 +91,37 @@ pub(super) struct Run {
     cause: Option<Cause>,
     /// The end of the grace period, once that has begun.
     kill_at: Duration,
+    /// When a planned stop was asked for.
+    draining_since: Option<Duration>,
+    is_drained: bool,
 }
 
 impl Run {
     pub(super) const fn new(grace: Duration) -> Self {
-        Self { grace, stage: Stage::Running, cause: None, kill_at: Duration::MAX }
+        Self {
+            grace,
+            stage: Stage::Running,
+            cause: None,
+            kill_at: Duration::MAX,
+            draining_since: None,
+            is_drained: false,
+        }
     }
 
     pub(super) const fn cause(&self) -> Option<Cause> {
         self.cause
     }
 
+    /// Whether a planned stop was asked for, and may now reach the program.
+    pub(super) const fn is_drained(&self) -> bool {
+        self.is_drained
+    }
+
     pub(super) fn step(&mut self, seen: &Observed) -> Action {
+        if seen.is_stopping || seen.is_handover_requested {
+            let since = *self.draining_since.get_or_insert(seen.now);
+            self.is_drained |= !seen.has_busy_clients || seen.now >= since + DRAIN;
+        }
         let is_deposed = seen.now >= seen.deadlines.terminate;
         self.cause = self.cause.or_else(|| first_cause(seen, is_deposed));
         let Some(cause) = self.cause else { return Action::Wait };
@@ -114,6 +145,7 @@ impl Run {
                 self.stage = Stage::Lingering { until: seen.now + LINGER };
                 Action::Wait
             }
+            Stage::Running if !self.is_drained => Action::Wait,
             Stage::Running => {
                 self.kill_at = seen.now + self.grace;
                 self.stage = Stage::PreStop;

@@ -5,6 +5,7 @@ mod tests;
 
 use std::time::Duration;
 
+use outrigger_gate::Entrance;
 use outrigger_settings::singleton::{Container, Directive, Phase};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,8 @@ use crate::options::Request;
 
 /// The TTL during a *hold*: a planned restart of the sidecar, during which no lease can be renewed. It includes an image pull.
 pub(super) const HOLD: Duration = Duration::from_secs(120);
+/// The grace period outside a pod.
+const GRACE: Duration = Duration::from_secs(10);
 /// How long a standby that was told to stop waits to see whether the leader is stopping too.
 const STOP_SKEW: Duration = Duration::from_secs(3);
 
@@ -34,6 +37,17 @@ pub(super) struct Leadership {
     pub(super) expires: Duration,
 }
 
+/// Who takes the clients that this candidate's program does not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Successor {
+    /// This candidate leads, or the leader's program is not ready.
+    Awaited,
+    /// Another candidate's gate.
+    Serving(Vec<Entrance>),
+    /// This candidate has resigned, and knows of no other.
+    Nobody,
+}
+
 /// A program that has processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Running {
@@ -42,6 +56,8 @@ pub(super) struct Running {
     pub(super) awaited: Option<Kind>,
     /// The wrapper is stopping it, or its main process has exited.
     pub(super) is_ending: bool,
+    /// The gate's connections must get their time before it is told to stop.
+    pub(super) has_clients: bool,
     /// When the watchdog kills it, even if the wrapper freezes now.
     pub(super) guarded_until: Duration,
 }
@@ -57,7 +73,7 @@ pub(super) struct Deadlines {
 pub(super) enum Response {
     Run,
     Skip,
-    /// The hook asks again. Only [`Request::Hold`] gets this.
+    /// The hook asks again. Only the preStop hooks get this.
     Wait,
     Fail(String),
 }
@@ -72,6 +88,7 @@ pub(super) struct State {
     pub(super) token: Option<i64>,
     /// The phase of the other candidate that leads, if it reports one.
     pub(super) other_leader: Option<Phase>,
+    pub(super) successor: Successor,
     pub(super) program: Option<Running>,
     /// This process works on the files before or after the program's run, and shows this phase.
     pub(super) files_phase: Option<Phase>,
@@ -80,7 +97,7 @@ pub(super) struct State {
     /// The token that the operator has sent to the back of the queue.
     pub(super) requeued: Option<i64>,
     /// When the kubelet began to stop the sidecar or this container.
-    shutdown_at: Option<Duration>,
+    pub(super) shutdown_at: Option<Duration>,
     restart_expected_until: Duration,
     held_until: Duration,
 }
@@ -93,6 +110,7 @@ impl State {
             standing: Standing::Outside("it has just started".to_owned()),
             token: None,
             other_leader: None,
+            successor: Successor::Awaited,
             program: None,
             files_phase: None,
             is_stopping: false,
@@ -114,6 +132,10 @@ impl State {
             terminate: expires.saturating_sub(self.ttl * 3 / 10),
             kill: expires.saturating_sub(self.ttl / 10),
         })
+    }
+
+    pub(super) fn grace(&self) -> Duration {
+        self.container.as_ref().map_or(GRACE, |container| seconds(container.grace_seconds))
     }
 
     pub(super) fn wanted_ttl(&self, now: Duration) -> Duration {
@@ -193,7 +215,8 @@ impl State {
             Request::Stop => {
                 self.is_stopping = true;
                 self.shutdown_at.get_or_insert(now);
-                program.map_or(Response::Skip, |_| Response::Run)
+                program
+                    .map_or(Response::Skip, |it| if it.has_clients { Response::Wait } else { Response::Run })
             }
             Request::Hold => {
                 // The kubelet runs the same hook when the pod is deleted. Only the operator knows that the sidecar will be back.

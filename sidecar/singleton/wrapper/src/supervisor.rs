@@ -6,32 +6,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_files::Fence;
-use outrigger_replicator::{Session, Stage};
+use outrigger_gate::Gate;
+use outrigger_replicator::{Session, Stage, Stored};
 use outrigger_settings::singleton::Phase;
 use outrigger_text::error_chain;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
 
-use super::probes::{self, Probes};
+use super::handover::Clients;
+use super::probes::{self, Kind, Probes};
 use super::program::Program;
 use super::run::{Action, Cause, End, Observed, Run};
 use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
-use super::{Files, TICK, ids, log, now, preflight, processes, seconds};
+use super::{DRAIN_TICK, Files, TICK, ids, log, now, preflight, processes};
 use crate::error::{Result, WrapperError};
 use crate::options::{Options, Scheduling, TIMEOUT_VARIABLE};
 
-/// The grace period outside a pod.
-const GRACE: Duration = Duration::from_secs(10);
 /// How often a failing probe is logged, with its error.
 const PROBE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How often an unprivileged wrapper looks for processes that it could not stop.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Supervisor<'a> {
-    args: &'a Options,
+    pub(super) args: &'a Options,
     scheduling: Scheduling,
     files: Option<Arc<Files>>,
+    pub(super) gate: Option<Arc<Gate<Stored>>>,
     pub(super) state: &'a watch::Sender<State>,
     changes: watch::Receiver<State>,
     signals: mpsc::Receiver<Received>,
@@ -53,13 +54,14 @@ impl<'a> Supervisor<'a> {
         }
         processes::adopt_orphans()?;
         let signals = signals::receive().map_err(WrapperError::Signals)?;
-        Ok(Self { args, scheduling, files, state, changes: state.subscribe(), signals })
+        Ok(Self { args, scheduling, files, gate: None, state, changes: state.subscribe(), signals })
     }
 
     /// Waits for the leadership, and runs the program until none of its processes is left.
     pub(super) async fn run_once(&mut self) -> Result<End> {
         loop {
             while reap().is_some() {}
+            self.follow_successor();
             let leadership = {
                 let state = self.state.borrow();
                 if state.is_stopping {
@@ -101,7 +103,11 @@ impl<'a> Supervisor<'a> {
 
     async fn lead(&mut self, held: &Leadership) -> Result<End> {
         ids::skip_to_own();
-        let Some(files) = &self.files else { return self.supervise(held, None, None).await };
+        let Some(files) = self.files.clone() else { return self.supervise(held, None, None).await };
+        if let Err(error) = self.open_gate() {
+            log(&error_chain(&error));
+            return Ok(End::Exit(1));
+        }
         let mut session = files.start(Fence { key: held.key.clone(), token: held.token })?;
         self.state.send_modify(|state| state.files_phase = Some(Phase::Starting));
         let end = if let Some(end) = self.await_files(&mut session, held).await {
@@ -109,12 +115,13 @@ impl<'a> Supervisor<'a> {
         } else {
             ids::skip_to_own();
             let filter = session.observe(processes::of_next_run()?)?;
-            let end = self.supervise(held, Some(&session), filter).await?;
+            let clients = Clients::new(session.barrier());
+            let end = self.supervise(held, Some((&session, &clients)), filter).await?;
             self.state.send_modify(|state| {
                 state.program = None;
                 state.files_phase = Some(Phase::Stopping);
             });
-            self.store_last_changes(&mut session, held).await;
+            self.store_last_changes(&session, clients, held).await;
             end
         };
         session.end().await;
@@ -124,21 +131,24 @@ impl<'a> Supervisor<'a> {
     async fn supervise(
         &mut self,
         leadership: &Leadership,
-        session: Option<&Session>,
+        files: Option<(&Session, &Clients)>,
         filter: Option<String>,
     ) -> Result<End> {
         let mut deadlines = self.state.borrow().deadlines(leadership.token);
         let container = self.state.borrow().container.clone();
         let scheduling = Scheduling { filter, ..self.scheduling.clone() };
         let program = Program::start(&self.args.command, leadership, &scheduling, deadlines.kill).await?;
+        let gate = self.gate.clone();
         let mut active = Active {
             state: self.state,
-            session,
+            session: files.map(|(session, _)| session),
+            gate: gate.as_deref().zip(files.map(|(_, clients)| clients)),
+            held_signal: None,
             token: leadership.token,
             since: now(),
             program,
             guarded_until: deadlines.kill,
-            run: Run::new(container.as_ref().map_or(GRACE, |container| seconds(container.grace_seconds))),
+            run: Run::new(self.state.borrow().grace()),
             probes: Probes::new(&self.args.startup, container.as_ref(), now()),
             probe: None,
             probe_logged_at: now(),
@@ -157,9 +167,10 @@ impl<'a> Supervisor<'a> {
             // A stream of SIGCHLD would otherwise keep this loop from waiting, and the campaign from renewing the lease.
             tokio::task::yield_now().await;
             let next = [deadlines.terminate, deadlines.kill].into_iter().find_map(|at| at.checked_sub(now()));
+            let tick = if active.is_draining() { DRAIN_TICK } else { TICK };
             tokio::select! {
                 () = active.program.main_exit() => {}
-                received = self.wait(next.unwrap_or(TICK).min(TICK)) => {
+                received = self.wait(next.unwrap_or(tick).min(tick)) => {
                     if let Some(received) = received {
                         active.forward(received);
                     }
@@ -178,6 +189,9 @@ fn reap() -> Option<(Pid, WaitStatus)> {
 struct Active<'a> {
     state: &'a watch::Sender<State>,
     session: Option<&'a Session>,
+    gate: Option<(&'a Gate<Stored>, &'a Clients)>,
+    /// A stop signal that waits for the gate's connections.
+    held_signal: Option<Signal>,
     token: i64,
     since: Duration,
     program: Program,
@@ -196,9 +210,13 @@ impl Active<'_> {
         if deadlines.kill != self.guarded_until && self.program.guard(deadlines.kill) {
             self.guarded_until = deadlines.kill;
         }
-        let seen = self.observe(deadlines)?;
+        let mut seen = self.observe(deadlines)?;
+        seen.has_busy_clients = self.direct_clients(&seen);
         let was_ending = self.run.cause().is_some();
         let action = self.run.step(&seen);
+        if let Some(signal) = self.held_signal.take_if(|_| self.run.is_drained()) {
+            report(self.program.signal_main(signal));
+        }
         match action {
             Action::Finish(_) => [self.probe, self.pre_stop].into_iter().flatten().for_each(kill_helper),
             Action::KillAll => self.kill()?,
@@ -238,10 +256,31 @@ impl Active<'_> {
             is_stopping: state.is_stopping,
             is_handover_requested: state.requeued == Some(self.token) || files == Stage::Superseded,
             has_failed: self.probes.has_failed() || is_unstoppable || files == Stage::Failed,
+            has_busy_clients: false,
             is_pre_stop_running: self.pre_stop.is_some(),
             exit_code: self.program.exit_code,
             is_gone: self.program.is_gone()?,
         })
+    }
+
+    /// Only a program that is ready, and is not about to stop, gets new connections. Returns whether one that it has is busy.
+    fn direct_clients(&self, seen: &Observed) -> bool {
+        let Some((gate, clients)) = self.gate else { return false };
+        let is_ready = self.probes.awaited().is_none_or(|next| next > Kind::Readiness);
+        if is_ready && self.run.cause().is_none() && !seen.is_ending() {
+            gate.pass_to(clients);
+        } else {
+            gate.hold();
+        }
+        clients.is_busy() && self.files_stage() == Stage::Serving
+    }
+
+    fn has_clients(&self) -> bool {
+        self.gate.is_some() && !self.run.is_drained()
+    }
+
+    fn is_draining(&self) -> bool {
+        self.has_clients() && (self.state.borrow().is_stopping || self.run.cause().is_some())
     }
 
     fn files_stage(&self) -> Stage {
@@ -278,10 +317,16 @@ impl Active<'_> {
         Ok(())
     }
 
-    fn forward(&self, Received { signal, is_from_terminal }: Received) {
+    fn forward(&mut self, Received { signal, is_from_terminal }: Received) {
         // SIGQUIT stops nginx, but only makes a JVM print its threads.
-        self.state.send_modify(|state| state.is_stopping |= matches!(signal, Signal::TERM | Signal::INT));
-        if !(is_from_terminal && self.program.shares_terminal) {
+        let is_stop = matches!(signal, Signal::TERM | Signal::INT);
+        self.state.send_modify(|state| state.is_stopping |= is_stop);
+        if is_from_terminal && self.program.shares_terminal {
+            return;
+        }
+        if is_stop && self.has_clients() && self.held_signal.is_none() {
+            self.held_signal = Some(signal);
+        } else {
             report(self.program.signal_main(signal));
         }
     }
@@ -311,6 +356,7 @@ impl Active<'_> {
             since: self.since,
             awaited: self.probes.awaited(),
             is_ending: self.run.cause().is_some(),
+            has_clients: self.has_clients(),
             guarded_until: self.guarded_until,
         });
         self.state.send_if_modified(|state| std::mem::replace(&mut state.program, running) != running);

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use self::fake::{Fault, Link, TTL, now};
 use super::*;
 use crate::options::Request;
+use crate::probes::Kind;
 use crate::state::{HOLD, Running};
 
 type Shared = watch::Sender<State>;
@@ -20,7 +21,15 @@ fn shared() -> Shared {
 
 fn candidacy(name: &str) -> Candidacy {
     let log = |line: &str| LOG.with_borrow_mut(|lines| lines.push(line.to_owned()));
-    Candidacy { election: "job".to_owned(), name: name.to_owned(), is_in_pod: true, key_file: None, now, log }
+    Candidacy {
+        election: "job".to_owned(),
+        name: name.to_owned(),
+        entrances: Vec::new(),
+        is_in_pod: true,
+        key_file: None,
+        now,
+        log,
+    }
 }
 
 /// Campaigns for this long on the paused clock.
@@ -56,11 +65,20 @@ fn values(link: &Link) -> Vec<String> {
     link.cluster().keys.iter().map(|key| String::from_utf8_lossy(&key.value).into_owned()).collect()
 }
 
+fn running() -> Running {
+    Running {
+        since: now(),
+        awaited: None,
+        is_ending: false,
+        has_clients: false,
+        guarded_until: Duration::ZERO,
+    }
+}
+
 /// Starts the program, and announces a restart of the sidecar.
 fn begin_hold(state: &Shared) {
     state.send_modify(|state| {
-        state.program =
-            Some(Running { since: now(), awaited: None, is_ending: false, guarded_until: Duration::ZERO });
+        state.program = Some(running());
         state.direct(Directive::ExpectRestart, now());
         state.respond(Request::Hold, Duration::ZERO, now());
     });
@@ -230,4 +248,51 @@ async fn a_leader_tries_to_resign_until_its_lease_would_have_expired() {
     timeout(2 * TTL, first.resign()).await.unwrap();
     assert!(now() >= expires);
     assert!(LOG.take().pop().unwrap().starts_with("cannot resign, so the lease expires"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_gets_clients_only_while_it_serves_and_then_has_no_successor_of_its_own() {
+    let (link, a, b) = (Link::default(), shared(), shared());
+    let entrances = ["10.0.0.2:23800=80", "[fd00::2]:23801=22"].map(|text| Entrance::parse(text).unwrap());
+    let mut first = join(&link, "a", &a).await;
+    let candidacy = Candidacy { entrances: entrances.into(), ..candidacy("b") };
+    let mut second = Candidate::new(link.clone(), candidacy, &b);
+    let mut run_with = async |programs: [Option<Running>; 2], requeues: bool| {
+        a.send_modify(|state| state.program = programs[0]);
+        b.send_modify(|state| state.program = programs[1]);
+        if requeues {
+            first.requeue();
+        }
+        tokio::join!(run_for(&mut first, TTL), run_for(&mut second, TTL));
+        [&a, &b].map(|state| state.borrow().successor.clone())
+    };
+    let (awaited, serving) = (Successor::Awaited, Successor::Serving(entrances.into()));
+    let starting = Running { awaited: Some(Kind::Readiness), ..running() };
+    let stopping = Running { is_ending: true, ..running() };
+    let without_gate = Successor::Serving(Vec::new());
+    assert_eq!(run_with([Some(running()), None], false).await, [awaited.clone(), without_gate]);
+    assert_eq!(run_with([None, None], true).await, [awaited.clone(), awaited.clone()]);
+    for (program, expected) in [(starting, &awaited), (running(), &serving), (stopping, &awaited)] {
+        assert_eq!(run_with([None, Some(program)], false).await, [expected.clone(), awaited.clone()]);
+    }
+    assert!(outrigger_settings::singleton::reads_format_2(&link.cluster().keys[0].key));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_awaits_a_successor_only_while_there_is_a_candidate_and_a_cluster() {
+    let losses: [fn(&Link); 2] = [|link| link.cluster().keys.clear(), |link| link.fault.set(Fault::Stall)];
+    for lose in losses {
+        let (link, a, b) = (Link::default(), shared(), shared());
+        let (mut first, mut second) = (join(&link, "a", &a).await, join(&link.another(), "b", &b).await);
+        first.resign().await;
+        for expected in [Successor::Awaited, Successor::Nobody] {
+            let (following, ()) = tokio::join!(timeout(2 * TTL, first.follow_leader()), async {
+                if expected == Successor::Awaited || link.fault.get() == Fault::Stall {
+                    run_for(&mut second, 2 * TTL).await;
+                }
+            });
+            assert_eq!((following.is_err(), &a.borrow().successor), (true, &expected));
+            lose(&link);
+        }
+    }
 }

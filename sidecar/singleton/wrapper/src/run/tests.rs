@@ -106,3 +106,16 @@ fn a_failed_start_ends_the_wrapper_unless_that_is_stopping_anyway() {
     check(&[(0, fails, TerminateAll), (1, EXITS, Wait), (2, GONE, Finish(End::Exit(1)))]);
     check(&[(0, STOPPING, Wait), (1, fails, Wait), (2, HAND_OVER, Wait)]);
 }
+
+#[test]
+fn busy_clients_delay_a_handover_for_a_bounded_time_but_not_the_end_of_the_lease() {
+    let busy: Change = |seen| seen.has_busy_clients = true;
+    let begin = [(0, busy, Wait), (1000, HAND_OVER, Wait)];
+    for rest in [
+        [(1001, NOTHING, Wait), (1002, |seen| seen.has_busy_clients = false, RunPreStop)],
+        [(5999, NOTHING, Wait), (6000, NOTHING, RunPreStop)],
+        [(3499, CUT_OFF, Wait), (3500, NOTHING, TerminateAll)],
+    ] {
+        check(&[begin, rest].concat());
+    }
+}

@@ -14,7 +14,13 @@ fn container() -> Option<Container> {
 fn leader(container: Option<Container>, awaited: Option<Kind>) -> State {
     State {
         standing: Standing::Leading(Leadership { key: "k".to_owned(), token: 9, expires: seconds(15) }),
-        program: Some(Running { since: seconds(10), awaited, is_ending: false, guarded_until: seconds(14) }),
+        program: Some(Running {
+            since: seconds(10),
+            awaited,
+            is_ending: false,
+            has_clients: false,
+            guarded_until: seconds(14),
+        }),
         ..standby(container)
     }
 }
@@ -97,4 +103,13 @@ fn a_late_requeue_does_not_reach_a_later_token() {
     assert_eq!(state.requeued, None);
     state.direct(Directive::Requeue(9), Duration::ZERO);
     assert_eq!(state.requeued, Some(9));
+}
+
+#[test]
+fn the_prestop_hook_waits_for_the_gates_connections() {
+    let mut state = leader(container(), None);
+    for (has_clients, expected) in [(true, Response::Wait), (false, Run)] {
+        state.program.as_mut().unwrap().has_clients = has_clients;
+        assert_eq!((ask(&mut state, Request::Stop, 10), state.is_stopping), (expected, true));
+    }
 }
