@@ -2257,6 +2257,9 @@ spec:
                     description: The election that it follows.
                     nullable: true
                     type: string
+                  gated:
+                    description: Whether it leads to a singleton's gates. The former leader's pod then stays selected until the next one is.
+                    type: boolean
                   hadLeader:
                     description: Whether it has ever selected a pod.
                     type: boolean

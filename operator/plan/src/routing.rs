@@ -105,6 +105,22 @@ pub fn decide(pods: &[ListedPod], answer: Answer) -> Action {
     Action::Write { first, leader: leader.pop() }
 }
 
+/// Makes a move keep an endpoint throughout, for pods that pass their clients on to the leader.
+///
+/// While the leader is not selected, those that are keep their label. The next list shows both, and an ordinary move follows.
+#[must_use]
+pub fn overlap(pods: &[ListedPod], mut action: Action) -> Action {
+    let is_selected = |patch: &Patch| pods.get(patch.position).is_some_and(|pod| pod.is_selected);
+    if let Action::Write { first, leader: Some(leader) } = &mut action
+        && !is_selected(leader)
+    {
+        for patch in first.iter_mut().filter(|patch| patch.role.is_some() && is_selected(patch)) {
+            patch.role = Some(Role::Leader);
+        }
+    }
+    action
+}
+
 /// Whether the stamps show that the Service still follows `source`.
 ///
 /// If they do not, the Service may have been edited or removed, or the cluster recovered, and a replica reads the RaftCluster before it writes.
@@ -172,6 +188,20 @@ mod tests {
             ("Lfx", Some(2), "0f@5 1f@5"),
         ] {
             assert_eq!(describe(decide(&pods(letters, None), answer(5, leader))), expected, "{letters}");
+        }
+    }
+
+    #[test]
+    fn a_move_that_overlaps_labels_the_leader_before_it_removes_the_former_ones_label() {
+        for (letters, leader, expected) in [
+            ("Lff", Some(2), "0L@5 1f@5, then 2L@5"),
+            ("LfL", Some(2), "0f@5 1f@5, then 2L@5"),
+            ("ffL", Some(2), "none"),
+            ("Xff", Some(2), "0- 1f@5, then 2L@5"),
+            ("Lff", None, "0f@5 1f@5 2f@5"),
+        ] {
+            let pods = pods(letters, None);
+            assert_eq!(describe(overlap(&pods, decide(&pods, answer(5, leader)))), expected, "{letters}");
         }
     }
 

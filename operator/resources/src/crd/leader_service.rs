@@ -118,6 +118,9 @@ pub struct LeaderServiceStatus {
     /// The election that it follows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub election: Option<String>,
+    /// Whether it leads to a singleton's gates. The former leader's pod then stays selected until the next one is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gated: bool,
     /// The pod that it selects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,

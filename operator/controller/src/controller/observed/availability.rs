@@ -106,7 +106,7 @@ pub(crate) fn note_leader(
         Reported::Pod(name) => named(name.clone()),
         Reported::Unconfirmed => selected.map_or(Leader::Nobody, |pod| named(pod.name_any())),
     };
-    let has_endpoint = selected.is_some_and(is_endpoint);
+    let has_endpoint = selected.is_some_and(is_endpoint) && !reported.makes_clients_wait(service);
     let since = service.no_endpoint_since.as_ref().filter(|_| !has_endpoint);
     let age = since.map(|since| Duration::try_from(now.duration_since(since.0)).unwrap_or_default());
     // The status is one reconcile behind a failover that has just begun.

@@ -38,6 +38,8 @@ const RETRY_LATER: Duration = Duration::from_secs(1);
 enum Outcome {
     Unchanged,
     Written,
+    /// The former leader is still selected too.
+    Overlapping,
     /// The stamps or the RaftCluster show that this replica lags.
     Outdated,
 }
@@ -63,7 +65,7 @@ impl Labeler<'_> {
             let mut used = self.reported.borrow().clone();
             let outcome = self.attempt(&mut used, failures).await;
             let is_outdated = matches!(outcome, Ok(Outcome::Outdated));
-            if matches!(outcome, Ok(Outcome::Written)) {
+            if matches!(outcome, Ok(Outcome::Written | Outcome::Overlapping)) {
                 written_at = Some(Instant::now());
             }
             let retry = self.record(outcome, &mut failures);
@@ -104,7 +106,11 @@ impl Labeler<'_> {
         // If the leader has changed again during the list, one move is saved.
         *used = self.reported.borrow().clone();
         let Some(answer) = self.answer(used) else { return Ok(Outcome::Unchanged) };
-        let (first, leader) = match labels::decide(&states, answer) {
+        let whole = labels::decide(&states, answer);
+        let action =
+            if self.target.is_gated { labels::overlap(&states, whole.clone()) } else { whole.clone() };
+        let outcome = if action == whole { Outcome::Written } else { Outcome::Overlapping };
+        let (first, leader) = match action {
             Action::None => return Ok(Outcome::Unchanged),
             Action::Wait => return Ok(Outcome::Outdated),
             Action::Write { first, leader } => (first, leader),
@@ -115,12 +121,14 @@ impl Labeler<'_> {
                 return Ok(Outcome::Outdated);
             }
         }
-        pods.write(&listed, first, leader).await.map(|()| Outcome::Written)
+        pods.write(&listed, first, leader).await.map(|()| outcome)
     }
 
     fn answer(&self, reported: &Reported) -> Option<Answer> {
         let leader = match &reported.leader {
             Leader::Pod(pod) => self.target.cluster.name.pod_id(pod),
+            // The winner's program is not ready yet. Clients wait in the former leader's gate.
+            Leader::Unknown if self.target.is_gated => return None,
             Leader::Nobody | Leader::Unknown | Leader::Arbiter => None,
             // Without a quorum no other leader can be elected, so the label stays where it is.
             Leader::Pending | Leader::Unconfirmed => return None,
@@ -131,6 +139,7 @@ impl Labeler<'_> {
     /// Publishes an attempt's error, and returns the wait before it is retried.
     fn record(&self, outcome: Result<Outcome, LabelError>, failures: &mut u32) -> Option<Duration> {
         let (error, retry) = match outcome {
+            Ok(Outcome::Overlapping) => return Some(RETRY_AT_ONCE),
             Ok(_) => {
                 *failures = 0;
                 self.errors.send_replace(None);

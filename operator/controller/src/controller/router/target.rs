@@ -39,6 +39,8 @@ pub(crate) struct Target {
     cluster_id: ClusterId,
     key: Option<String>,
     election: Option<String>,
+    /// A former leader's pod holds its clients, and passes them on to the next one.
+    pub(super) is_gated: bool,
 }
 
 impl Target {
@@ -57,6 +59,7 @@ impl Target {
             cluster_id,
             key: service.key,
             election: service.election,
+            is_gated: service.gated,
         })
     }
 

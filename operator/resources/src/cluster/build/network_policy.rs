@@ -135,14 +135,18 @@ fn other_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
 /// Admits everyone to the leader Service's target ports by name. That opens the program's own port only in a pod that holds its sends.
 ///
 /// A gate's name is listed too, because it is the program's port in a pod that still has `externalTrafficPolicy: Local`.
+///
+/// If the user's policies decide who connects, it admits only the cluster's pods, to the gates: a former leader passes its clients on.
 fn routed_ports(blueprint: Blueprint<'_>) -> Option<NetworkPolicyIngressRule> {
-    first_closed(blueprint)?;
-    let named = routes(blueprint.spec).into_iter().map(|route| NetworkPolicyPort {
+    let from = first_closed(blueprint).is_none().then(|| members(blueprint));
+    let admitted = routes(blueprint.spec).into_iter().filter(|route| from.is_none() || route.gate.is_some());
+    let named = admitted.map(|route| NetworkPolicyPort {
         protocol: Some(route.protocol.to_owned()),
         port: Some(IntOrString::String(route.name)),
         end_port: None,
     });
-    Some(NetworkPolicyIngressRule { from: None, ports: Some(unless_empty(named.collect())?) })
+    let ports = unless_empty(named.collect())?;
+    Some(NetworkPolicyIngressRule { from, ports: Some(ports) })
 }
 
 /// Repeats the open ports that the pod declares, for network plugins that ignore `endPort` and open only the first port of a range.

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
 pub use outrigger_plan::routing::{
-    Action, Answer, ListedPod, Patch, Role, SourceId, decide, is_source_confirmed,
+    Action, Answer, ListedPod, Patch, Role, SourceId, decide, is_source_confirmed, overlap,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};

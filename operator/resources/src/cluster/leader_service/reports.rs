@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use outrigger_proto::v1::WatchLeaderResponse;
 
+use crate::crd::leader_service::LeaderServiceStatus;
+
 /// What is known about the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Leader {
@@ -22,6 +24,14 @@ pub enum Leader {
     Unknown,
     /// No member is reachable and has a quorum.
     Unconfirmed,
+}
+
+impl Leader {
+    /// Whether the selected pod, if there is one, only holds its clients until a program is ready. That does not count as an endpoint.
+    #[must_use]
+    pub fn makes_clients_wait(&self, service: &LeaderServiceStatus) -> bool {
+        service.gated && *self == Self::Unknown
+    }
 }
 
 /// A member's stream has ended: it is unreachable, frozen or without a quorum.

@@ -10,12 +10,12 @@ use outrigger_resources::cluster::leader_service::condition::{Routing, verdict};
 use outrigger_resources::cluster::leader_service::labels::{is_selected, removal};
 use outrigger_resources::cluster::leader_service::reports::Leader;
 use outrigger_resources::cluster::status::Findings;
-use outrigger_resources::cluster::validate::routed_leader_service;
+use outrigger_resources::cluster::validate::{routed_leader_service, routes};
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_resources::crd::conditions::{LEADER_SERVICE_READY, Reason, Verdict, WaitReason};
 use outrigger_resources::crd::leader_service::LeaderServiceStatus;
 
-use super::singleton::{of_program, serves_during_update};
+use super::singleton::{of_program, serves_during_update, turns_clients_away};
 use super::{Request, Snapshot};
 use crate::controller::objects::apply::{Applied, Applier, MANAGER, Obstacle, Written};
 use crate::controller::objects::errors::{Doing as _, PassError};
@@ -52,14 +52,18 @@ pub(super) async fn apply(
     let (spec, mut record) = (spec.as_ref(), record(previous));
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     let mut differed = false;
+    let gated = routes(&live.spec).iter().any(|route| route.gate.is_some());
     match spec.map(|spec| build::leader_service(wanted, owner, spec)).transpose() {
         Ok(None) if record.is_none() && snapshot.acts() => remove_labels(snapshot).await?,
         _ if snapshot.is_stopped || (spec.is_none() && record.is_none()) => {}
         Err(invalid) => applier.add_obstacles([Obstacle::Refused(invalid)]),
         Ok(mut service) => {
             let selected = snapshot.objects.pods().find(|pod| is_selected(pod, &wanted.name));
+            // A gate serves clients while its pod terminates, whose sidecar is then not ready. That begins before any reconcile.
+            let is_kept = (gated && !selected.is_some_and(|pod| turns_clients_away(snapshot, pod)))
+                || selected.is_some_and(|pod| serves_during_update(snapshot, pod));
             if let Some(spec) = service.as_mut().and_then(|service| service.spec.as_mut())
-                && selected.is_some_and(|pod| serves_during_update(snapshot, pod))
+                && is_kept
             {
                 spec.publish_not_ready_addresses = Some(true);
             }
@@ -74,6 +78,7 @@ pub(super) async fn apply(
                 name: spec.service_name(&wanted.name.0),
                 key: spec.key.clone(),
                 election: spec.election.clone(),
+                gated,
                 ..LeaderServiceStatus::default()
             });
             differed = next != record;
@@ -98,8 +103,10 @@ pub(super) fn find(
         return None;
     };
     let selected = objects.pods().find(|pod| is_selected(pod, &request.wanted.name));
-    let is_ready = selected.is_some_and(|pod| is_endpoint(pod) || serves_during_update(snapshot, pod));
     let is_new = *current != record(&request.previous);
+    let route = route(request).filter(|_| !is_new);
+    let is_ready = selected.is_some_and(|pod| is_endpoint(pod) || serves_during_update(snapshot, pod))
+        && !route.as_ref().is_some_and(|route| route.leader.makes_clients_wait(&service));
     let previous = request.previous.leader_service.as_ref().filter(|_| !is_new);
     let had_leader = selected.is_some() || previous.is_some_and(|it| it.had_leader || it.pod.is_some());
     let since = previous.and_then(|it| it.no_endpoint_since.as_ref()).unwrap_or(&request.now);
@@ -109,7 +116,6 @@ pub(super) fn find(
         no_endpoint_since: (had_leader && !is_ready && !facts.is_stopped()).then(|| since.clone()),
         ..service
     };
-    let route = route(request).filter(|_| !is_new);
     let routing = Routing {
         service: &service,
         is_ready,
@@ -160,6 +166,6 @@ async fn remove_labels(Snapshot { request, objects, .. }: &Snapshot<'_>) -> Resu
 }
 
 fn record(status: &RaftClusterStatus) -> Option<LeaderServiceStatus> {
-    let LeaderServiceStatus { name, key, election, .. } = status.leader_service.clone()?;
-    Some(LeaderServiceStatus { name, key, election, ..LeaderServiceStatus::default() })
+    let LeaderServiceStatus { name, key, election, gated, .. } = status.leader_service.clone()?;
+    Some(LeaderServiceStatus { name, key, election, gated, ..LeaderServiceStatus::default() })
 }

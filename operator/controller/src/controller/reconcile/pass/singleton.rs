@@ -113,6 +113,14 @@ pub(super) fn serves_during_update(Snapshot { request, facts, .. }: &Snapshot<'_
     request.wanted.singleton.is_some() && fact.containers_ready && (fact.outdated || is_restarting)
 }
 
+/// Whether the selected pod's program has been ready, and now fails its readiness probe without being stopped.
+pub(super) fn turns_clients_away(Snapshot { singleton, .. }: &Snapshot<'_>, pod: &Pod) -> bool {
+    let is_unready = |status: &SingletonStatus| {
+        status.state == Some(ProgramState::NotReady) && status.pod == pod.metadata.name
+    };
+    pod.metadata.deletion_timestamp.is_none() && singleton.as_ref().is_some_and(is_unready)
+}
+
 /// Corrects `LeaderServiceReady`, for which a labeled and ready pod is enough, by what is known about the program.
 pub(super) fn of_program(verdict: Verdict, status: Option<&SingletonStatus>) -> Verdict {
     let is_about_pod =

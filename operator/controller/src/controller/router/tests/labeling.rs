@@ -26,6 +26,9 @@ impl Replica {
 
     /// `delay` gives the time that each request takes on the first, second and later connections.
     async fn with_delays(server: &Server, holds_lease: bool, delay: fn(usize) -> Duration) -> Self {
+        let mut target = target(cluster("pg", "leader"));
+        let live = server.api.get(&format!("{CLUSTERS}/pg"));
+        target.is_gated = live.is_some_and(|live| live["status"]["leaderService"]["gated"] == true);
         let (client, server, connections) = (server.api.client(), server.clone(), AtomicUsize::new(0));
         let connect = move || Ok(server.client(delay(connections.fetch_add(1, Ordering::Relaxed))));
         let owners = Owners::new(client.clone(), None);
@@ -35,7 +38,7 @@ impl Replica {
         let (pod_versions, pod_changes) = watch::channel(Vec::new());
         let (errors, label_errors) = watch::channel(None);
         let task = tokio::spawn(async move {
-            let target = &target(cluster("pg", "leader"));
+            let target = &target;
             Labeler { shared: &router.shared, target, reported, pod_changes, errors }.run().await;
         });
         sleep(SETTLE).await;
@@ -142,6 +145,22 @@ async fn a_terminating_leader_keeps_its_label_briefly_so_that_one_move_suffices(
         }
         assert_eq!(server.api.writes() - writes, 3);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_gates_the_former_leader_stays_selected_until_the_next_one_is() {
+    let server = Server::routed().await;
+    let mut gated = cluster("pg", "leader");
+    gated["status"]["leaderService"]["gated"] = json!(true);
+    server.api.put(&format!("{CLUSTERS}/pg"), gated);
+    let replica = Replica::start(&server, true).await;
+    replica.report(2, None);
+    sleep(SETTLE).await;
+    assert_eq!(server.selected(), ["pg-0"]);
+    replica.report(3, Some("pg-1"));
+    until(|| server.selected() != ["pg-0"]).await;
+    assert_eq!(server.selected(), ["pg-0", "pg-1"]);
+    server.until_selected(&["pg-1"]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -61,6 +61,9 @@ fn a_rule_for_the_programs_port_admits_the_same_clients_to_the_gate() {
             .insert("outrigger.dev/leader-of".into(), "orders".into());
         world.apply();
         let expected = Vec::from_iter(expected.map(|port| json!({"from": clients(), "ports": [port]})));
+        let pods = json!([{"podSelector": {"matchLabels": {"outrigger.dev/cluster": "orders"}}}]);
+        let between_gates = json!({"from": pods, "ports": [{"protocol": "TCP", "port": "gate-http"}]});
+        let expected = [vec![between_gates], expected].concat();
         assert_eq!((repeated(&world), world.posture().gate_problem), (expected, None), "{ports}");
     }
 }
