@@ -9,14 +9,14 @@ use outrigger_resources::crd::singleton_files::FilesStatus;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 
-use self::notes::{Note, Writers, ensure_kept};
+use self::notes::{Note, Writers, ensure_kept, without_failures};
 use super::lost_node::link;
 use super::point_in_time::reason;
 use super::replace::{lose, renewed};
 use super::singleton::active_pod;
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{CHANGE, Subject, condition};
-use crate::{Outcome, World, seen, store};
+use crate::{Outcome, World, policy, seen, store};
 
 const IMAGE: &str = "localhost/outrigger-test/pocketbase:1";
 const GUIDE: &str = include_str!("../../../../docs/guides/singleton-files.md");
@@ -24,6 +24,9 @@ const EXAMPLE: &str = include_str!("../../../../examples/singleton-files.yaml");
 const MIGRATION: &str = include_str!("../../../files/pocketbase/1_notes.js");
 /// PocketBase does not start with another key than the one that has encrypted its settings.
 const POCKETBASE: &str = "KEY=$(/busybox cat /pb_data/key) exec /pocketbase --dir=/pb_data --migrationsDir=/migrations --encryptionEnv=KEY";
+
+/// The addresses of the nodes, and the one that node-1 has for its own pods.
+const CLIENTS: [&str; 2] = ["10.90.0.0/24", "10.244.1.1/32"];
 
 /// The cluster, and a local directory for the guide's commands.
 struct Notes<'a> {
@@ -62,7 +65,14 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     renewed(&notes.cluster, &before, &pod).await?;
     notes.check(&writers, "a lost volume").await?;
 
-    notes.cluster.patch(&json!({"template": {"metadata": {"annotations": {"version": "2"}}}})).await?;
+    notes.delete_isolated_pod().await?;
+    notes.check(&writers, "a deletion").await?;
+
+    let roll = async {
+        notes.cluster.patch(&json!({"template": {"metadata": {"annotations": {"version": "2"}}}})).await?;
+        active_pod(&notes.cluster).await
+    };
+    without_failures(kubectl, "a rolling update", roll).await?;
     notes.check(&writers, "a rolling update").await?;
     let written = writers.stop();
     let note = format!("{} records were acknowledged and kept", written.len());
@@ -225,19 +235,48 @@ impl Notes<'_> {
         Ok(())
     }
 
+    /// From here on, a policy of the user's admits only the clients, so the operator must admit one gate to the other.
+    async fn delete_isolated_pod(&self) -> Result<()> {
+        let kubectl = &self.cluster.kubectl;
+        let spec = json!({
+            "podSelector": {"matchLabels": {"outrigger.dev/cluster": "notes"}},
+            "ingress": [{"from": CLIENTS.map(|cidr| json!({"ipBlock": {"cidr": cidr}})), "ports": [{"port": 23_800}]}],
+        });
+        policy::apply(kubectl, "clients", &spec).await?;
+        wait::until_ok("a generated policy that admits nobody else", CHANGE, async || {
+            let rules = kubectl.run(&["get", "networkpolicies", "-o", "jsonpath={..ingress}"]).await?;
+            ensure!(!rules.contains("endPort"), "{rules}");
+            Ok(())
+        })
+        .await?;
+        let pod = active_pod(&self.cluster).await?;
+        let delete = async {
+            kubectl.run(&["delete", "pod", &pod]).await?;
+            wait::until_ok("another active pod", CHANGE, async || {
+                ensure!(active_pod(&self.cluster).await? != pod);
+                Ok(())
+            })
+            .await
+        };
+        without_failures(kubectl, "a deletion", delete).await
+    }
+
     /// The new version changes the files and exits, and the guide's commands undo that.
     async fn fail_rollout(&self, written: &[Note]) -> Result<()> {
         let good = self.cluster.cluster().await?.spec.template;
         let bad = template("echo migrated >/pb_data/schema; exit 3", &json!({"emptyDir": {}}))?;
-        self.cluster.patch(&json!({"template": bad})).await?;
-        let revision = wait::until_ok("the revision before the handover", CHANGE, async || {
-            let (_, message) = condition(&self.cluster.status().await?, "Stalled").unwrap_or_default();
-            let named = message.split_once("revision ").and_then(|(_, rest)| rest.split(' ').next());
-            anyhow::Ok(named.with_context(|| message.clone())?.to_owned())
-        })
-        .await?;
-        self.cluster.patch(&json!({"template": good})).await?;
-        active_pod(&self.cluster).await?;
+        let fail = async {
+            self.cluster.patch(&json!({"template": bad})).await?;
+            let revision = wait::until_ok("the revision before the handover", CHANGE, async || {
+                let (_, message) = condition(&self.cluster.status().await?, "Stalled").unwrap_or_default();
+                let named = message.split_once("revision ").and_then(|(_, rest)| rest.split(' ').next());
+                anyhow::Ok(named.with_context(|| message.clone())?.to_owned())
+            })
+            .await?;
+            self.cluster.patch(&json!({"template": good})).await?;
+            active_pod(&self.cluster).await.map(|_| revision)
+        };
+        let revision = without_failures(&self.cluster.kubectl, "a failed version", fail).await?;
         let has_schema = async || {
             self.follow("files export - >files.tar", &[]).await?;
             self.check_archive(written).await?;

@@ -1,26 +1,37 @@
 //! Clients of PocketBase, through the leader Service and the kube-proxy of node-1.
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
 use crate::kubectl::Kubectl;
+use crate::seen;
 use crate::subject::CHANGE;
 
 const PATH: &str = "/api/collections/notes/records";
 const WRITERS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often a visitor comes, and how long it waits.
+const VISIT_INTERVAL: Duration = Duration::from_millis(50);
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A former leader's gate has closed within this time after a handover.
+const AFTERMATH: Duration = Duration::from_secs(6);
+
+/// Visitors use no ephemeral port. After a fault, conntrack sends the ports of unanswered connections to the same pod for two minutes.
+static NEXT_PORT: AtomicU16 = AtomicU16::new(12_000);
 
 /// An acknowledged record. If it has an upload, that contains its text.
 #[derive(Clone, Debug, Deserialize)]
@@ -76,6 +87,49 @@ impl Writers {
     }
 }
 
+/// Runs a planned handover while visitors read, each on a new connection and without waiting for the others. None of them may fail.
+pub(super) async fn without_failures<T>(
+    kubectl: &Kubectl,
+    what: &str,
+    handover: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let address = service(kubectl).await?;
+    let mut visits = JoinSet::new();
+    let visit = async {
+        loop {
+            visits.spawn(async move {
+                let began = Instant::now();
+                let text = format!("GET {PATH}?perPage=1&skipTotal=1 HTTP/1.0\r\n\r\n");
+                request(address, &text, NEXT_PORT.fetch_add(1, Ordering::Relaxed), PATIENCE)
+                    .await
+                    .map(|_| began.elapsed())
+            });
+            tokio::time::sleep(VISIT_INTERVAL).await;
+        }
+    };
+    let watched = async {
+        let done = handover.await;
+        tokio::time::sleep(AFTERMATH).await;
+        done
+    };
+    let done = tokio::select! {
+        done = watched => done?,
+        () = visit => unreachable!(),
+    };
+    let visits = visits.join_all().await;
+    let failures =
+        Vec::from_iter(visits.iter().filter_map(|visit| Some(format!("{:#}", visit.as_ref().err()?))));
+    let longest = visits.iter().flatten().max().context("no visit has succeeded")?;
+    let summary = format!(
+        "{what} fails {} of {} new connections, and delays one by up to {longest:.1?}",
+        failures.len(),
+        visits.len()
+    );
+    ensure!(failures.is_empty(), "{summary}: {:?}", HashSet::<&String>::from_iter(&failures));
+    seen(&summary);
+    Ok(done)
+}
+
 /// `ids` are the records of the database in `directory`, one on each line.
 pub(super) fn ensure_kept(written: &[Note], ids: &str, directory: &Path) -> Result<()> {
     let ids: HashSet<&str> = ids.lines().collect();
@@ -94,7 +148,7 @@ pub(super) fn ensure_kept(written: &[Note], ids: &str, directory: &Path) -> Resu
 pub(super) async fn count(kubectl: &Kubectl) -> Result<usize> {
     let address = service(kubectl).await?;
     wait::until_ok("a response", CHANGE, async || {
-        let page = request(address, &format!("GET {PATH}?perPage=1 HTTP/1.0\r\n\r\n")).await?;
+        let page = request(address, &format!("GET {PATH}?perPage=1 HTTP/1.0\r\n\r\n"), 0, TIMEOUT).await?;
         anyhow::Ok(page.get("totalItems").and_then(Value::as_u64).context("no total")?.try_into()?)
     })
     .await
@@ -115,19 +169,24 @@ async fn create(address: SocketAddr, text: &str, has_upload: bool) -> Result<Not
         "POST {PATH} HTTP/1.0\r\nContent-Type: multipart/form-data; boundary=boundary\r\nContent-Length: {}",
         body.len()
     );
-    let note: Note = serde_json::from_value(request(address, &format!("{head}\r\n\r\n{body}")).await?)?;
+    let note: Note =
+        serde_json::from_value(request(address, &format!("{head}\r\n\r\n{body}"), 0, TIMEOUT).await?)?;
     ensure!(note.upload.is_empty() != has_upload, "{note:?}");
     Ok(note)
 }
 
-async fn request(address: SocketAddr, text: &str) -> Result<Value> {
+/// The kernel chooses the local `port` if that is 0.
+async fn request(address: SocketAddr, text: &str, port: u16, timeout: Duration) -> Result<Value> {
     let exchange = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::UNSPECIFIED, port).into())?;
+        let mut stream = socket.connect(address).await?;
         stream.write_all(text.as_bytes()).await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await.map(|_| response)
     };
-    let response = tokio::time::timeout(TIMEOUT, exchange).await??;
+    let response = tokio::time::timeout(timeout, exchange).await??;
     let (head, body) = response.split_once("\r\n\r\n").context("no body")?;
     ensure!(head.split(' ').nth(1) == Some("200"), "{response}");
     Ok(serde_json::from_str(body)?)
