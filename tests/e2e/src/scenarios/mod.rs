@@ -193,13 +193,16 @@ pub(crate) const ALL: &[Scenario] = &[
         Alone("stops the operator and cuts a node off"),
         "a stock program runs in one pod at a time, through faults and updates"
     ),
-    scenario!(
-        singleton_databases,
-        "singleton-databases",
-        300,
-        Alone("cuts nodes off"),
-        "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
-    ),
+    Scenario {
+        extra_time: |world| Duration::from_secs(world.repositories_mib / 2),
+        ..scenario!(
+            singleton_databases,
+            "singleton-databases",
+            300,
+            Alone("cuts nodes off"),
+            "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
+        )
+    },
     scenario!(
         singleton_files,
         "singleton-files",

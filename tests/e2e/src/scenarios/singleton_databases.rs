@@ -4,6 +4,7 @@
 
 mod gitea;
 mod postgres;
+mod repositories;
 mod writers;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::try_join;
 
 use self::gitea::Gitea;
 use self::postgres::Postgres;
+use self::repositories::Repositories;
 use self::writers::Writers;
 use super::lost_node::link;
 use super::replace::{lose, renewed};
@@ -31,13 +33,23 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
     kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), restricted]).await?;
-    let (gitea, postgres) = try_join!(Gitea::start(kubectl), Postgres::start(kubectl))?;
+    let (gitea, postgres) =
+        try_join!(Gitea::start(kubectl, world.repositories_mib), Postgres::start(kubectl))?;
     seen("Gitea and PostgreSQL take writes");
+    let repositories = match world.repositories_mib {
+        0 => None,
+        mebibytes => Some(Repositories::fill(&gitea, mebibytes).await?),
+    };
     let check = async |fault: &str| {
         let (issues, rows) =
             try_join!(gitea.check(), postgres.check()).with_context(|| format!("after {fault}"))?;
         let kept = format!("{issues} acknowledged issues and commits and {rows} rows are kept");
         seen(&format!("{kept} through {fault}, and both programs' checks pass"));
+        if let Some(repositories) = &repositories {
+            let pushes =
+                repositories.check(&gitea.cluster).await.with_context(|| format!("after {fault}"))?;
+            seen(&format!("so are all {pushes} acknowledged pushes"));
+        }
         anyhow::Ok(kept)
     };
 
@@ -58,7 +70,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 }
 
 /// Creates a singleton with files at /data and node ports. `container` has the command, the ports and the probes.
-async fn create(kubectl: &Kubectl, name: &str, mut container: Value) -> Result<Subject> {
+///
+/// It has room for this many MiB more than the default allows.
+async fn create(kubectl: &Kubectl, name: &str, mut container: Value, extra_mib: u64) -> Result<Subject> {
     let security = json!({
         "runAsNonRoot": true,
         "allowPrivilegeEscalation": false,
@@ -77,7 +91,10 @@ async fn create(kubectl: &Kubectl, name: &str, mut container: Value) -> Result<S
         .context("a container")?
         .extend(common.map(|(key, value)| (key.to_owned(), value)));
     let volumes = json!([{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}]);
+    let quota = 512 + 4 * extra_mib;
     let spec = json!({
+        "consensus": {"quota": format!("{quota}Mi")},
+        "storage": {"size": format!("{}Mi", 2048 + 4 * quota)},
         "replicas": 2,
         "arbiter": {},
         "singleton": {"container": "app", "files": {"volume": "data"}},

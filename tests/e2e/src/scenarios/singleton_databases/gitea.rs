@@ -26,23 +26,23 @@ const ADD_USER: &str =
 pub(super) struct Gitea {
     pub(super) cluster: Subject,
     pub(super) writers: Writers,
-    api: Api,
+    pub(super) api: Api,
 }
 
 #[derive(Clone)]
-struct Api {
-    address: SocketAddr,
-    token: String,
+pub(super) struct Api {
+    pub(super) address: SocketAddr,
+    pub(super) token: String,
 }
 
 impl Gitea {
-    pub(super) async fn start(kubectl: &Kubectl) -> Result<Self> {
+    pub(super) async fn start(kubectl: &Kubectl, extra_mib: u64) -> Result<Self> {
         let container = json!({
             "command": ["sh", "/gitea.sh"],
             "ports": [{"name": "http", "containerPort": HTTP_PORT}, {"name": "echo", "containerPort": UDP_PORT, "protocol": "UDP"}],
             "readinessProbe": {"httpGet": {"path": "/api/healthz", "port": "http"}, "periodSeconds": 3, "timeoutSeconds": 5},
         });
-        let cluster = create(kubectl, "git", container).await?;
+        let cluster = create(kubectl, "git", container, extra_mib).await?;
         let add = format!("{ADD_USER} --username ada --email ada@example.com --access-token");
         let added = exec(&cluster, &active_pod(&cluster).await?, &add).await?;
         let token =
@@ -190,7 +190,7 @@ impl Api {
     }
 
     /// A POST if there is a body, and else a GET.
-    async fn request(&self, path: &str, body: Option<Value>) -> Result<Value> {
+    pub(super) async fn request(&self, path: &str, body: Option<Value>) -> Result<Value> {
         let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
         let text = format!(
             "{method} /api/v1{path} HTTP/1.0\r\nAuthorization: token {}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",

@@ -30,7 +30,7 @@ impl Postgres {
             "readinessProbe": {"exec": {"command": ["pg_isready", "--host=/tmp", "--dbname=postgres"]}, "periodSeconds": 3, "timeoutSeconds": 5},
             "resources": {"requests": {"cpu": "50m"}, "limits": {"cpu": "500m"}},
         });
-        let cluster = create(kubectl, "pg", container).await?;
+        let cluster = create(kubectl, "pg", container, 0).await?;
         ask(service(&cluster, PORT).await?, "CREATE TABLE IF NOT EXISTS records (number bigint PRIMARY KEY)")
             .await?;
         let write = async |address, number| {
