@@ -8,7 +8,6 @@ import os
 import random
 import re
 import shutil
-import signal
 import sqlite3
 import statistics
 import threading
@@ -16,10 +15,8 @@ import time
 from pathlib import Path
 
 import pytest
-from backup_store import Store
 from processes import run, until
 from puppets import Client, puppet
-from servers import OUTRIGGER
 from singleton_files import INNER, NOTES, OUTER, Hosts, create_note, pocketbase, program
 
 pytestmark = pytest.mark.benchmark
@@ -152,16 +149,3 @@ request = function() return wrk.format("PATCH", "{NOTES}/" .. ids[math.random(#i
     assert "Non-2xx" not in output and "Socket errors" not in output and peaks["member"] < 4 << 30
     assert "read in full" not in leader.wrapper.log() and leader.wrapper.log().count("leading") == 1
     hosts.check_integrity()
-
-
-@pytest.mark.parametrize("clients", [1, 16])
-def test_what_a_transaction_adds_to_a_continuous_backup(site, clients):
-    hosts, store = Hosts(site, pocketbase, *FLAGS), Store(site.folder)
-    leader = hosts.start()
-    members = {"OUTRIGGER_MEMBERS": ",".join(f"{host.ip}:2380" for host in hosts.all)}
-    archiver = site.start("archiver", [OUTRIGGER, "backup", "archive"], store.env | members)
-    until("the archiver", lambda: store.files(kinds=("log",)))
-    count = load(site, f"http://{leader.ip}:{OUTER}{NOTES}", clients, 4, "POST", NOTE)["count"]
-    archiver.child.send_signal(signal.SIGTERM)
-    archiver.child.wait()
-    print(f"RESULT {clients} clients: {sum(file.stat().st_size for file in store.files(kinds=('log',))) // count} bytes for each insert")
