@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use outrigger_files::{Changes, Inode, WatchId};
 use outrigger_seccomp::{Listener, Notification};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::survey::Written;
 use self::writes::Writes;
@@ -43,6 +43,8 @@ pub struct Monitor {
     state: Mutex<State>,
     /// Tells the thread that stores the changes that a cut is wanted.
     wake: Box<dyn Fn() + Send + Sync>,
+    /// Tells it that the [expected](Self::expect_waiters) output has arrived.
+    gathered: Condvar,
 }
 
 /// Which calls go on.
@@ -72,6 +74,10 @@ pub(crate) struct State {
     /// Each thread has at most one call, which bounds this and `waiters`, apart from the gate's connections.
     held: Vec<Notification>,
     waiters: Vec<Waiter>,
+    /// How many waiters the current cut has taken.
+    taken_waiters: usize,
+    /// How many the next cut waits for, and until when.
+    expected: Option<(usize, Instant)>,
     /// When each call began that waits for a cut, by its thread.
     waiting_since: HashMap<u32, Instant>,
     /// The root while all that was taken is stored, and no stored file is mapped.
@@ -101,11 +107,14 @@ impl Monitor {
             writes: Writes::default(),
             held: Vec::new(),
             waiters: Vec::new(),
+            taken_waiters: 0,
+            expected: None,
             waiting_since: HashMap::new(),
             settled_root: None,
             is_ended: false,
         };
-        Ok(Arc::new_cyclic(|own| Self { scope, own: own.clone(), state: Mutex::new(state), wake }))
+        let (state, gathered) = (Mutex::new(state), Condvar::new());
+        Ok(Arc::new_cyclic(|own| Self { scope, own: own.clone(), state, wake, gathered }))
     }
 
     /// Begins to observe the program. With a handover, a thread receives its calls until its last process has ended.
@@ -137,7 +146,11 @@ impl Monitor {
             return waiter(false);
         }
         state.waiters.push(waiter);
+        let is_gathered = state.is_gathered();
         drop(state);
+        if is_gathered {
+            self.gathered.notify_one();
+        }
         (self.wake)();
     }
 
@@ -145,6 +158,23 @@ impl Monitor {
     #[must_use]
     pub fn is_ended(&self) -> bool {
         self.lock().is_ended
+    }
+
+    /// Precedes the release of a cut's output. Until the deadline, the next cut [waits](Self::gather) for as much output again.
+    ///
+    /// Clients that send their next request at once would otherwise form two groups that take turns, each waiting for two cuts.
+    pub fn expect_waiters(&self, deadline: Instant) {
+        let mut state = self.lock();
+        state.expected = Some((std::mem::take(&mut state.taken_waiters) + state.waiters.len(), deadline));
+    }
+
+    /// Blocks until the [expected](Self::expect_waiters) output waits, or its deadline has passed.
+    pub fn gather(&self) {
+        let mut state = self.lock();
+        if let Some((_, deadline)) = state.expected {
+            self.gathered.wait_while_until(&mut state, |state| !state.is_gathered(), deadline);
+        }
+        state.expected = None;
     }
 
     /// Whether a cut is needed for output that waits.
@@ -210,6 +240,7 @@ impl Monitor {
     pub(crate) fn take(&self) -> (Changes, Vec<Waiter>) {
         let mut state = self.lock();
         state.writes.unread_bytes = 0;
+        state.taken_waiters += state.waiters.len();
         (state.watcher.take(), std::mem::take(&mut state.waiters))
     }
 
@@ -274,6 +305,10 @@ impl Monitor {
 }
 
 impl State {
+    fn is_gathered(&self) -> bool {
+        self.expected.is_none_or(|(count, _)| self.waiters.len() >= count)
+    }
+
     /// Returns whether a file that the cut waits for has been closed, or has lost its name.
     fn notice_close(&mut self) -> bool {
         let Mode::UntilClosed(names) = &self.mode else { return self.mode == Mode::Closed };

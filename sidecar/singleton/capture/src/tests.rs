@@ -84,3 +84,32 @@ fn a_source_that_changes_before_it_is_stored_is_refused_by_name() {
     let refused = capture.next_transaction(&mut Cut::at(0), &Keys::of("job"));
     assert!(matches!(refused, Err(CaptureError::Changing(path)) if path == *"note"));
 }
+
+#[test]
+fn a_cut_waits_for_as_much_output_as_the_previous_one_has_released_but_not_beyond_the_deadline() {
+    let root = tempfile::tempdir().unwrap();
+    let mut capture = follow(root.path());
+    let monitor = Arc::clone(&capture.monitor);
+    let respond = || monitor.after_store(Box::new(drop));
+    let mut cut_until = |deadline: Instant| {
+        capture.take(u64::MAX, false).unwrap();
+        // This one has missed the cut.
+        respond();
+        monitor.expect_waiters(deadline);
+        store(&mut capture);
+    };
+    let never = Instant::now() + Duration::from_secs(60);
+    respond();
+    cut_until(never);
+    std::thread::scope(|scope| {
+        let gathering = scope.spawn(|| monitor.gather());
+        std::thread::sleep(Duration::from_millis(20));
+        assert!(!gathering.is_finished());
+        respond();
+    });
+    assert!(Instant::now() < never);
+    let soon = Instant::now() + Duration::from_millis(20);
+    cut_until(soon);
+    monitor.gather();
+    assert!(Instant::now() >= soon);
+}

@@ -24,6 +24,8 @@ use crate::unix_time;
 const CUT_INTERVAL: Duration = Duration::from_millis(100);
 /// Such cuts hold the program for at most one part in this many of the time.
 const UNWANTED_SHARE: u32 = 10;
+/// A cut waits for the clients of the previous one for as long as that has taken, but at most this long.
+const MAX_GATHERING: Duration = Duration::from_millis(10);
 /// How often a leader checks for an import and for deleted keys, and updates its warnings.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
@@ -92,6 +94,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         loop {
             let pause = CUT_INTERVAL.max(self.held_for * UNWANTED_SHARE).min(CHECK_INTERVAL);
             timeout(pause, self.files.wanted.notified()).await.unwrap_or_default();
+            self.monitor.gather();
             if audited_at.elapsed() >= AUDIT_INTERVAL {
                 audited_at = Instant::now();
                 self.capture.begin_audit();
@@ -122,6 +125,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     /// Stores all changes so far, and releases the output that has waited for them.
     pub(crate) async fn store_changes(&mut self, audits: bool) -> Result<(), FilesError> {
+        let began = Instant::now();
         loop {
             match self.take_cut(audits).await {
                 Ok(()) => break,
@@ -151,6 +155,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             drop(self.files.directory.remember(|_| Known { held: Some(origin), latest }));
             self.report_head();
         }
+        self.monitor.expect_waiters(Instant::now() + began.elapsed().min(MAX_GATHERING));
         self.capture.stored();
         self.files.status.progressed();
         // The garbage is deleted while the output is on its way.
