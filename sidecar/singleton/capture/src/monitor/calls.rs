@@ -81,9 +81,12 @@ impl Monitor {
                 self.respond_after_store(listener, notification, [response, Response::Fail(error)]);
             }
             Verdict::Respond(response) | Verdict::AfterStore(response, _) => {
+                let write = state.writes.unreleased(thread);
                 drop(state);
                 listener.respond(&notification, response);
-                self.lock().writes.released(thread);
+                if let Some(number) = write {
+                    self.lock().writes.released(thread, number);
+                }
             }
             Verdict::Hold => {
                 state.waiting_since.insert(thread.0, since.unwrap_or_else(Instant::now));

@@ -27,6 +27,8 @@ pub(super) struct Write<'a> {
 
 #[derive(Debug)]
 struct Unfinished {
+    /// How many writes had begun before it.
+    number: u64,
     inode: Inode,
     /// The thread's account before the call, if the call will add to it.
     before: Option<Account>,
@@ -43,6 +45,8 @@ struct Unfinished {
 pub(super) struct Writes {
     unfinished: HashMap<Thread, Unfinished>,
     accounts: HashMap<Thread, File>,
+    /// The account that the latest [`Self::end`] has read. If a write begins next, its thread has been waiting in that call since.
+    latest: Option<(Thread, Account)>,
     /// How many writes have begun.
     pub(super) count: u64,
     /// About how much they have written since the changes were last taken.
@@ -56,8 +60,15 @@ impl Writes {
         let inode = inode_of(target);
         let changes = changes.inodes.entry(inode).or_default();
         changes.was_empty |= target.len() == 0;
-        let mut unfinished =
-            Unfinished { inode, before: None, advance: 0, is_counted, is_long: false, is_released: false };
+        let mut unfinished = Unfinished {
+            number: self.count,
+            inode,
+            before: None,
+            advance: 0,
+            is_counted,
+            is_long: false,
+            is_released: false,
+        };
         match call {
             Call::Truncate { length, .. } => {
                 changes.was_empty |= length == 0;
@@ -88,19 +99,28 @@ impl Writes {
         self.unfinished.insert(thread, unfinished);
     }
 
-    pub(super) fn released(&mut self, thread: Thread) {
-        if let Some(unfinished) = self.unfinished.get_mut(&thread) {
+    /// The number of the write that the thread has just begun, if its call is one.
+    pub(super) fn unreleased(&self, thread: Thread) -> Option<u64> {
+        self.unfinished.get(&thread).map(|write| write.number)
+    }
+
+    /// The thread may be in its next write by now, whose response is up to another thread of the wrapper.
+    pub(super) fn released(&mut self, thread: Thread, number: u64) {
+        if let Some(unfinished) = self.unfinished.get_mut(&thread).filter(|write| write.number == number) {
             unfinished.is_released = true;
         }
     }
 
     /// The thread has left its previous call.
     pub(super) fn end(&mut self, thread: Thread, changes: &mut Changes) {
+        self.latest = None;
         let Some(write) = self.unfinished.remove(&thread).filter(|it| it.is_counted || it.is_long) else {
             return;
         };
+        let after = write.before.and_then(|_| self.read_account(thread));
+        self.latest = after.map(|account| (thread, account));
         let written =
-            write.before.and_then(|before| self.read_account(thread)?.bytes.checked_sub(before.bytes));
+            write.before.zip(after).and_then(|(before, after)| after.bytes.checked_sub(before.bytes));
         let [_, counted] = COUNTED_LENGTHS;
         self.unread_bytes += written.unwrap_or(0).saturating_sub(counted);
         // A call that has written nothing has caused no event, and must not explain that of another process.
@@ -150,7 +170,8 @@ impl Writes {
     }
 
     fn account(&mut self, thread: Thread) -> Option<Account> {
-        if let Some(account) = self.read_account(thread) {
+        let latest = self.latest.take().filter(|(other, _)| *other == thread).map(|(_, account)| account);
+        if let Some(account) = latest.or_else(|| self.read_account(thread)) {
             return Some(account);
         }
         if self.accounts.len() >= MAX_ACCOUNTS {
