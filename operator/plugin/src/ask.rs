@@ -48,6 +48,11 @@ pub(super) async fn transfer(pods: &Api<Pod>, pod: &str) -> Result<String, Plugi
     Ok(said.trim_end().to_owned())
 }
 
+/// What a deadline gains for so many bytes: one second for 5 MiB, as that of a Job.
+pub(super) const fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / (5 << 20))
+}
+
 /// Runs a command with a file as its standard input.
 pub(super) async fn send(
     pods: &Api<Pod>,
@@ -55,8 +60,10 @@ pub(super) async fn send(
     command: &[&str],
     file: &Path,
 ) -> Result<String, PluginError> {
-    let late = |_| PluginError::Late { pod: pod.to_owned(), seconds: UPLOAD_DEADLINE.as_secs() };
-    timeout(UPLOAD_DEADLINE, exec(pods, pod, command, Some(file))).await.map_err(late)?
+    // A file that cannot be read is reported by `exec`.
+    let deadline = UPLOAD_DEADLINE + transfer_time(std::fs::metadata(file).map_or(0, |file| file.len()));
+    let late = |_| PluginError::Late { pod: pod.to_owned(), seconds: deadline.as_secs() };
+    timeout(deadline, exec(pods, pod, command, Some(file))).await.map_err(late)?
 }
 
 /// Runs a command, and returns its output.

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{AttachParams, DeleteParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::cluster::build::{SIDECAR, claim_name};
+use outrigger_resources::crd::quantity;
 use outrigger_resources::output;
 use outrigger_text::{Progress, printable};
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ const START: Duration = Duration::from_secs(300);
 const STOPPING: Duration = Duration::from_secs(120);
 /// How long the pod of an interrupted export may take to go.
 const GOING: Duration = Duration::from_secs(60);
-/// How long an export may take. Kubernetes also stops its pod after this time.
+/// How long an export may take, and longer for a large quota. Kubernetes also stops its pod after this time.
 const EXPORT_DEADLINE: Duration = Duration::from_secs(3600);
 /// By this label the pod of an export is known.
 const NAME_LABEL: &str = "app.kubernetes.io/name";
@@ -45,7 +46,10 @@ const EXPORT_COMMAND: [&str; 7] = [PROGRAM, "snapshot", "export", DATA_DIR, "-",
 
 pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(), PluginError> {
     let Export { name, member, output: file, .. } = how;
-    let is_hibernated = reader.cluster().await?.spec.hibernated;
+    let spec = reader.cluster().await?.spec;
+    let is_hibernated = spec.hibernated;
+    let deadline =
+        EXPORT_DEADLINE + crate::ask::transfer_time(quantity::bytes(&spec.consensus.quota).unwrap_or(0));
     let api = reader.pods();
     if !has_ended(&api, member, is_hibernated).await? {
         return Err(PluginError::StillRuns {
@@ -65,14 +69,14 @@ pub(super) async fn export(reader: &ClusterReader<'_>, how: &Export) -> Result<(
     let set = sets.get(name).await.map_err(api_error(what))?;
     let template = set.spec.map(|spec| spec.template).unwrap_or_default();
     let template = serde_json::to_value(template).unwrap_or_default();
-    let pod = pod(&format!("{member}-export"), &claim, &template);
+    let pod = pod(&format!("{member}-export"), &claim, &template, deadline);
     let pod: Pod = serde_json::from_value(pod).map_err(PluginError::Template)?;
     let worker = pod.name_any();
     former_is_gone(&api, &worker).await?;
     let what = || format!("creating pod {}/{worker}", reader.namespace);
     api.create(&PostParams::default(), &pod).await.map_err(api_error(what))?;
-    let late = |_| Err(PluginError::Late { pod: worker.clone(), seconds: EXPORT_DEADLINE.as_secs() });
-    let received = timeout(EXPORT_DEADLINE, receive(&api, &worker, how)).await.unwrap_or_else(late);
+    let late = |_| Err(PluginError::Late { pod: worker.clone(), seconds: deadline.as_secs() });
+    let received = timeout(deadline, receive(&api, &worker, how)).await.unwrap_or_else(late);
     // It holds the volume: the member could not start again.
     let deleted = api.delete(&worker, &DeleteParams::default()).await;
     let bytes = received?;
@@ -115,7 +119,7 @@ async fn former_is_gone(api: &Api<Pod>, worker: &str) -> Result<(), PluginError>
 }
 
 /// The pod: the sidecar's image with the sidecar's rights, and one volume.
-fn pod(name: &str, claim: &str, template: &Value) -> Value {
+fn pod(name: &str, claim: &str, template: &Value, deadline: Duration) -> Value {
     let spec = template.get("spec").cloned().unwrap_or_default();
     let lists = ["initContainers", "containers"].into_iter().filter_map(|list| spec.get(list)?.as_array());
     let is_sidecar = |container: &&Value| container.get("name").is_some_and(|name| name == SIDECAR);
@@ -124,7 +128,7 @@ fn pod(name: &str, claim: &str, template: &Value) -> Value {
     let mut pod = json!({
         "restartPolicy": "Never",
         "automountServiceAccountToken": false,
-        "activeDeadlineSeconds": EXPORT_DEADLINE.as_secs(),
+        "activeDeadlineSeconds": deadline.as_secs(),
         // As PID 1, the waiting process ignores SIGTERM.
         "terminationGracePeriodSeconds": 1,
         "containers": [{
@@ -327,7 +331,7 @@ mod tests {
             "initContainers": [{"name": SIDECAR, "image": "i", "securityContext": {"runAsUser": 7}, "resources": {"limits": {"memory": "4Gi"}}}],
             "containers": [{"name": "app", "image": "a"}],
         }});
-        let pod = pod("orders-2-export", "outrigger-data-orders-2", &template);
+        let pod = pod("orders-2-export", "outrigger-data-orders-2", &template, EXPORT_DEADLINE);
         assert!(serde_json::from_value::<Pod>(pod.clone()).is_ok());
         let container = &pod["spec"]["containers"][0];
         assert_eq!(

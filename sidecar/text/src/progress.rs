@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
+/// For the log of a Job.
+const RARE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Returns to the first column and erases the line.
 const ERASE: &str = "\r\x1b[K";
 
@@ -28,22 +30,30 @@ struct Bytes {
 }
 
 impl Progress {
-    /// Starts the line. Nothing is printed unless standard error is a terminal.
+    /// Starts the line. Unless standard error is a terminal, it prints a new line every 30 s instead.
     #[must_use]
     pub fn start(label: &'static str) -> Self {
-        let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
-        if io::stderr().is_terminal() && !is_dumb { Self::on(io::stderr(), label) } else { Self::default() }
+        Self::logging_every(RARE_LOG_INTERVAL, label)
     }
 
     /// As [`Self::start`], but without a terminal it prints a new line every 2 s.
     #[must_use]
     pub fn always(label: &'static str) -> Self {
-        let mut progress = Self::start(label);
+        Self::logging_every(LOG_INTERVAL, label)
+    }
+
+    fn logging_every(interval: Duration, label: &'static str) -> Self {
+        let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+        let mut progress = if io::stderr().is_terminal() && !is_dumb {
+            Self::on(io::stderr(), label)
+        } else {
+            Self::default()
+        };
         if progress.painter.is_none() {
             let (shown, started) = (Arc::clone(&progress.bytes), Instant::now());
             let (stop, stopped) = mpsc::channel();
             let log = move || {
-                while stopped.recv_timeout(LOG_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                while stopped.recv_timeout(interval) == Err(mpsc::RecvTimeoutError::Timeout) {
                     let (done, total) =
                         (shown.done.load(Ordering::Relaxed), shown.total.load(Ordering::Relaxed));
                     writeln!(io::stderr(), "{}", line(label, done, total, started.elapsed())).ok();

@@ -22,6 +22,12 @@ impl LogThrottle {
         Self { lines_per_interval, since: None, lines: 0, suppressed: 0 }
     }
 
+    /// For the progress of work that starts now: one line per interval, and none for work that takes less.
+    #[must_use]
+    pub fn for_progress() -> Self {
+        Self { since: Some(Instant::now()), lines: 1, ..Self::new(1) }
+    }
+
     /// If a line may be logged now, returns how many were suppressed since the last one.
     pub fn admit(&mut self, now: Instant) -> Option<u64> {
         if self.since.is_none_or(|since| now >= since + Self::INTERVAL) {

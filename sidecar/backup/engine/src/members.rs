@@ -19,7 +19,7 @@ const IN_STEP_ENTRIES: u64 = 1_024;
 /// A member writes the whole file before it answers: it has so long, and longer for many keys.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 /// What a slow disk writes in a second.
-const SLOW_BYTES_A_SECOND: u64 = 10 << 20;
+pub(super) const SLOW_BYTES_A_SECOND: u64 = 10 << 20;
 
 /// A member that can be asked.
 #[derive(Clone, Debug, PartialEq)]

@@ -14,11 +14,12 @@ use outrigger_settings::job::Saved;
 use super::connection::Connection;
 use super::error::RestoreError;
 use super::files::Files;
+use super::members::SLOW_BYTES_A_SECOND;
 use super::options::{Source, StageOptions};
 use super::restore::{Restored, Wanted};
 use super::{Pending, work_file};
 
-/// For the whole file, and for the member to decode it.
+/// For the whole file, and for the member to decode it. A large file gets longer.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The protocol's limit.
 const MAX_SOURCE_BYTES: usize = 1_024;
@@ -122,5 +123,6 @@ async fn send(
     first: StageRequest,
     from: &Path,
 ) -> Result<Staged, RestoreError> {
-    Connection::open(endpoints, member, Some(STAGE_TIMEOUT)).await?.stage(first, from).await
+    let within = STAGE_TIMEOUT + Duration::from_secs(2 * (first.total_bytes / SLOW_BYTES_A_SECOND));
+    Connection::open(endpoints, member, Some(within)).await?.stage(first, from).await
 }

@@ -14,6 +14,7 @@ mod keys;
 mod needs;
 mod open;
 mod read;
+mod rehearsal;
 mod stamps;
 mod unpack;
 mod versions;

@@ -1,14 +1,19 @@
 //! Opens a snapshot file: decompresses it if necessary, verifies its checksum, and gives access to its buckets.
 
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::path::Path;
+use std::time::Instant;
 
-use outrigger_bolt::Reader;
+use outrigger_bolt::{ReadAt, Reader};
+use outrigger_text::LogThrottle;
+use rustix::fs::FallocateFlags;
 
 use super::errors::{FileError, Problem};
 use super::unpack::{Compression, Unpacker, head};
-use super::{CHECKSUM_BYTES, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
+use super::{CHECKSUM_BYTES, LOG_TARGET, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
 
 /// The first bytes of a file that age has encrypted. Importing them from `outrigger-backup` would make the server wait for that crate.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";
@@ -17,7 +22,7 @@ const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
     pub(super) path: &'a Path,
-    file: File,
+    file: Source,
     /// The length of the file at `path`.
     pub(super) bytes: u64,
     /// The length after decompression; `None` if the file is not compressed.
@@ -55,7 +60,7 @@ impl<'a> Opened<'a> {
         if is_cut || (has_checksum && !is_whole(&mut file, length - CHECKSUM_BYTES).map_err(failed)?) {
             return Err(FileError::Checksum { path: path.to_owned() });
         }
-        Ok(Self { path, file, bytes, unpacked_bytes, has_checksum })
+        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes, has_checksum })
     }
 
     /// Opens a file that this process has just saved. Saving read it back for its checksum, which is not computed again.
@@ -63,11 +68,63 @@ impl<'a> Opened<'a> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
         let file = File::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
-        Ok(Self { path, file, bytes, unpacked_bytes: None, has_checksum: true })
+        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes: None, has_checksum: true })
+    }
+
+    /// Makes the file writable, so that [`Buckets::consuming`] can free its pages.
+    pub(super) fn make_writable(&mut self) -> io::Result<()> {
+        if self.unpacked_bytes.is_none() {
+            self.file = Source::new(File::options().read(true).write(true).open(self.path)?);
+        }
+        Ok(())
     }
 
     pub(super) fn buckets(&self) -> Result<Buckets<'_>, Problem> {
-        Ok(Buckets(Reader::open(&self.file, self.unpacked_bytes.unwrap_or(self.bytes))?))
+        let reader = Reader::open(&self.file, self.unpacked_bytes.unwrap_or(self.bytes))?;
+        Ok(Buckets { reader, source: &self.file, consumes: false })
+    }
+}
+
+/// How much that was read in order is freed at once.
+const FREED_BYTES: u64 = 8 << 20;
+
+/// The pages of a file. It logs the progress of long passes.
+#[derive(Debug)]
+struct Source {
+    file: File,
+    /// While pages are consumed, those that were read and are not freed yet.
+    spent: RefCell<Option<Range<u64>>>,
+    lines: Cell<LogThrottle>,
+}
+
+impl Source {
+    fn new(file: File) -> Self {
+        Self { file, spent: RefCell::default(), lines: Cell::new(LogThrottle::for_progress()) }
+    }
+
+    /// On a file system without holes the space stays taken, and the restore fails if it needs that space.
+    fn free(&self, spent: Range<u64>) {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        rustix::fs::fallocate(&self.file, flags, spent.start, spent.end - spent.start).unwrap_or_default();
+    }
+}
+
+impl ReadAt for Source {
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
+        self.file.read_at(buffer, at)?;
+        if let Some(spent) = &mut *self.spent.borrow_mut() {
+            if spent.end != at || spent.end - spent.start >= FREED_BYTES {
+                self.free(std::mem::replace(spent, at..at));
+            }
+            spent.end += buffer.len() as u64;
+        }
+        let mut lines = self.lines.get();
+        if lines.admit(Instant::now()).is_some() {
+            let total_mib = self.file.metadata()?.len() >> 20;
+            tracing::info!(target: LOG_TARGET, at_mib = at >> 20, total_mib, "reading a snapshot file");
+        }
+        self.lines.set(lines);
+        Ok(())
     }
 }
 
@@ -82,11 +139,20 @@ fn is_whole(file: &mut File, length: u64) -> io::Result<bool> {
 
 /// The buckets of a file, by name. A missing bucket reads as empty.
 #[derive(Debug)]
-pub(super) struct Buckets<'a>(Reader<'a, File>);
+pub(super) struct Buckets<'a> {
+    reader: Reader<'a, Source>,
+    source: &'a Source,
+    consumes: bool,
+}
 
 impl Buckets<'_> {
+    /// With `consumes`, a bucket's pages are freed as they are read, so it can be read only once.
+    pub(super) const fn consuming(self, consumes: bool) -> Self {
+        Self { consumes, ..self }
+    }
+
     pub(super) fn has(&self, name: &str) -> Result<bool, Problem> {
-        Ok(self.0.bucket(name)?.is_some())
+        Ok(self.reader.bucket(name)?.is_some())
     }
 
     /// Passes each key and value to `take`, in key order, with one page in memory at a time.
@@ -95,10 +161,13 @@ impl Buckets<'_> {
         name: &str,
         take: impl FnMut(&[u8], &[u8]) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
-        match self.0.bucket(name)? {
-            Some(bucket) => self.0.pairs(&bucket, take),
-            None => Ok(()),
+        let Some(bucket) = self.reader.bucket(name)? else { return Ok(()) };
+        self.source.spent.replace(self.consumes.then_some(0..0));
+        let taken = self.reader.pairs(&bucket, take);
+        if let Some(spent) = self.source.spent.take() {
+            self.source.free(spent);
         }
+        taken
     }
 
     /// Looks up a key in a small bucket.

@@ -139,6 +139,7 @@ pub struct Verified<'a> {
     live: LiveKeys,
     history: Option<History>,
     keeps_leases: bool,
+    is_consumed: bool,
     /// The revision at which the cluster begins.
     revision: i64,
 }
@@ -169,7 +170,7 @@ impl<'a> Verified<'a> {
         let path = opened.path;
         let (found, live) = verify(&opened, quota_bytes)?;
         let revision = first_revision(path, &found, bump)?;
-        Ok(Self { found, opened, live, history: None, keeps_leases: true, revision })
+        Ok(Self { found, opened, live, history: None, keeps_leases: true, is_consumed: false, revision })
     }
 
     /// Where the file is.
@@ -206,6 +207,26 @@ impl<'a> Verified<'a> {
         self.keeps_leases &= !exclusions.leased_keys;
         let excluded = self.opened.buckets().and_then(|buckets| self.live.exclude(&buckets, exclusions));
         Ok(excluded.map_err(|problem| problem.at(self.opened.path))? as u64)
+    }
+
+    /// Whether the file's volume has ample room for the state beside it.
+    #[must_use]
+    pub fn fits_twice(&self) -> bool {
+        super::draft::has_ample_room(
+            directory_of(self.opened.path),
+            self.found.unpacked_bytes.unwrap_or(self.found.bytes),
+        )
+    }
+
+    /// Makes [`Self::load`] free the file's space as it goes, which destroys the file. The caller may delete it now.
+    ///
+    /// # Errors
+    /// When the file is not writable.
+    pub fn consume(&mut self) -> Result<(), FileError> {
+        self.is_consumed = true;
+        self.opened
+            .make_writable()
+            .map_err(|source| FileError::Io { path: self.opened.path.to_owned(), source })
     }
 
     /// Builds the state, with its values in `store` or else in memory.
@@ -319,7 +340,8 @@ fn load(file: &Verified<'_>, mut import: Import) -> Result<SavedState, Problem> 
     if file.keeps_leases {
         keys::leases(&buckets, |lease| import.lease(lease))?;
     }
-    file.live.versions(&buckets, file.history.as_ref(), |version, age| match age {
+    let versions = file.opened.buckets()?.consuming(file.is_consumed);
+    file.live.versions(&versions, file.history.as_ref(), |version, age| match age {
         Age::Live => import.version(version),
         Age::Past => import.past(version),
     })?;

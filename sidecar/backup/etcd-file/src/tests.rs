@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 
 use super::*;
 
-const ORIGIN: Origin =
+pub(crate) const ORIGIN: Origin =
     Origin { cluster: ClusterId(9), member: MemberId(5), applied: Index(77), term: Term(3) };
 const QUOTA: u64 = 1 << 30;
 
@@ -38,7 +38,7 @@ fn space() -> KeySpace {
     space
 }
 
-fn state() -> SavedState {
+pub(crate) fn state() -> SavedState {
     let mut app_state = AppSnapshot::begin(Position { number: 2, term: Term(3) }, 5);
     ["one ", "two"].into_iter().for_each(|piece| app_state.push(piece.into()));
     let app_log = AppLog::restored(Some(app_state), ["three", "four"].map(bytes::Bytes::from));
@@ -94,6 +94,22 @@ fn a_file_makes_a_cluster_with_the_living_keys_at_a_later_revision() {
     let living =
         living.filter(|version| version.key != b"k004" && (version.key != b"k003" || version.revision > 400));
     assert_eq!(after.versions().map(Result::unwrap).collect::<Vec<_>>(), living.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_consumed_file_gives_the_same_state_and_frees_its_space() {
+    use std::os::unix::fs::MetadataExt as _;
+    let file = with_checksum(&pages());
+    let (_, expected) = restore(file.path(), Some(9), QUOTA).unwrap();
+    let blocks = || file.as_file().metadata().unwrap().blocks();
+    let (before, mut verified) = (blocks(), Verified::open_checked(file.path(), Some(9), QUOTA).unwrap());
+    verified.consume().unwrap();
+    let state = verified.load(None).unwrap();
+    assert_eq!(
+        (KeySpace::digest(&state.view), state.metadata),
+        (KeySpace::digest(&expected.view), expected.metadata)
+    );
+    assert!(blocks() < before / 2, "{} of {before} blocks are left", blocks());
 }
 
 #[tokio::test]

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
 use std::path::Path;
-use std::sync::Arc;
 
 use flate2::read::{DeflateDecoder, MultiGzDecoder};
 use outrigger_bolt::begins_as_one;
@@ -111,8 +110,7 @@ impl Unpacker<'_> {
         }
         let (path, dir) = (self.path, self.work_dir);
         let unwritable = |source| FileError::WorkDir { path: path.to_owned(), dir: dir.to_owned(), source };
-        let caller = Arc::new(());
-        let mut draft = Draft::create(dir, 0, Arc::downgrade(&caller)).map_err(unwritable)?;
+        let mut draft = Draft::create(dir).map_err(unwritable)?;
         let (mut from, mut buffer, mut total) = (head.as_slice().chain(from), vec![0; BUFFER_BYTES], 0);
         loop {
             let read = from.read(&mut buffer).map_err(|error| self.unreadable(error))?;

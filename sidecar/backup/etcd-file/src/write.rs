@@ -3,8 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use outrigger_bolt::{WriteError, Writer};
@@ -13,15 +12,17 @@ use outrigger_core::snapshot::{SavedState, SnapshotHeader};
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_proto::Message;
 use outrigger_shell::archive::base;
+use outrigger_text::LogThrottle;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use ring::digest;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::draft::Draft;
+use super::draft::{Draft, has_ample_room};
 use super::errors::HandOutError;
+use super::rehearsal::Pass;
 use super::{
-    APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES, META,
-    METADATA, OTHERS, OWN, StoredLease, TAKEN, revision_key,
+    APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES,
+    LOG_TARGET, META, METADATA, OTHERS, OWN, StoredLease, TAKEN, revision_key,
 };
 
 /// What the fields of a pair take beside its key and value, at most.
@@ -60,7 +61,8 @@ pub struct Origin {
 
 /// Writes the state into a nameless file in `folder`, and hands it out, with its checksum.
 ///
-/// A slow caller thus holds neither the state nor the process's memory. If this is dropped, the writing ends soon.
+/// A slow caller thus holds neither the state nor the process's memory. Without ample room in `folder`, the file is sent straight from
+/// the state instead. If this is dropped, the writing ends soon.
 ///
 /// # Errors
 /// [`HandOutError::ManySnapshots`], or when the disk fails or is too full.
@@ -69,11 +71,9 @@ pub async fn hand_out(
     origin: Origin,
     folder: &Path,
 ) -> Result<SnapshotFile, HandOutError> {
-    let bytes = expected_bytes(&state);
-    hand_out_with(folder, bytes, move |out| {
-        write(&state, origin, SystemTime::now(), out).map(drop).map_err(into_io)
-    })
-    .await
+    let (bytes, taken) = (expected_bytes(&state), SystemTime::now());
+    hand_out_with(folder, bytes, move |out| write(&state, origin, taken, out).map(drop).map_err(into_io))
+        .await
 }
 
 /// As [`hand_out`], for the base of a log archive.
@@ -86,37 +86,139 @@ pub async fn hand_out_base(
     folder: &Path,
 ) -> Result<SnapshotFile, HandOutError> {
     let bytes = view.size_bytes().saturating_add(view.app_log().total_bytes());
-    hand_out_with(folder, bytes, move |out| base::write(&header, &view, out)).await
+    hand_out_with(folder, bytes, move |mut out| base::write(&header, &view, &mut out)).await
 }
 
+/// What a file is written to.
+trait Out: Write + Seek {}
+
+impl<T: Write + Seek> Out for T {}
+
+/// `fill` must write the same bytes each time.
 async fn hand_out_with(
     folder: &Path,
     expected_bytes: u64,
-    fill: impl FnOnce(&mut BufWriter<Draft>) -> io::Result<()> + Send + 'static,
+    fill: impl Fn(&mut dyn Out) -> io::Result<()> + Send + 'static,
 ) -> Result<SnapshotFile, HandOutError> {
     let place = PLACES.try_acquire().map_err(|_| HandOutError::ManySnapshots)?;
     let folder = folder.to_owned();
-    let caller = Arc::new(());
-    let wanted = Arc::downgrade(&caller);
-    let written = tokio::task::spawn_blocking(move || {
-        let mut draft =
-            BufWriter::with_capacity(PIECE_BYTES, Draft::create(&folder, expected_bytes, wanted)?);
-        fill(&mut draft)?;
-        let mut file = draft.into_inner().map_err(io::IntoInnerError::into_error)?.file;
-        let bytes = file.stream_position()?;
-        file.seek(SeekFrom::Start(0))?;
-        Ok((file, bytes, place))
-    });
-    let written = written.await.map_err(io::Error::from).flatten();
-    drop(caller);
-    let (file, total_bytes, place) = written
-        .map_err(|error| error.downcast().map_or_else(HandOutError::Disk, HandOutError::Unreadable))?;
-    let (pieces, chunks) = mpsc::channel(2);
+    let ((pieces, chunks), (reply, measured)) = (mpsc::channel(2), oneshot::channel());
     tokio::task::spawn_blocking(move || {
         let _place = place;
-        send(file.take(total_bytes), &pieces);
+        let (len, rest) = match prepare(&folder, expected_bytes, &pieces, fill) {
+            Ok(prepared) => prepared,
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        drop(reply.send(Ok(len)));
+        send(len, rest, &pieces);
     });
-    Ok(SnapshotFile { total_bytes: total_bytes + super::CHECKSUM_BYTES, chunks })
+    let len = measured.await.map_err(io::Error::other).flatten();
+    let len =
+        len.map_err(|error| error.downcast().map_or_else(HandOutError::Disk, HandOutError::Unreadable))?;
+    Ok(SnapshotFile { total_bytes: len + super::CHECKSUM_BYTES, chunks })
+}
+
+type Pieces = mpsc::Sender<io::Result<Bytes>>;
+/// Writes a prepared file from its start to its end.
+type Source<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + 'a>;
+
+/// Writes the file for the first time, and returns its length.
+fn prepare<'a>(
+    folder: &Path,
+    expected_bytes: u64,
+    pieces: &Pieces,
+    fill: impl Fn(&mut dyn Out) -> io::Result<()> + 'a,
+) -> io::Result<(u64, Source<'a>)> {
+    const STEP: &str = "preparing a snapshot for download";
+    if has_ample_room(folder, expected_bytes) {
+        let draft = Watched::new(Draft::create(folder)?, STEP, expected_bytes, pieces);
+        let mut draft = BufWriter::with_capacity(PIECE_BYTES, draft);
+        fill(&mut draft)?;
+        let mut file = draft.into_inner().map_err(io::IntoInnerError::into_error)?.out.file;
+        let len = file.stream_position()?;
+        file.rewind()?;
+        return Ok((len, Box::new(move |out| io::copy(&mut file.take(len), out).map(drop))));
+    }
+    let mut first = Pass::new(Watched::new(io::sink(), STEP, expected_bytes, pieces));
+    fill(&mut first)?;
+    let outline = first.outline;
+    let len = outline.len;
+    let repeat = move |out: &mut dyn Write| {
+        out.write_all(&outline.head)?;
+        let mut second = Pass::new(out);
+        fill(&mut second)?;
+        if second.outline == outline {
+            Ok(())
+        } else {
+            Err(io::Error::other("an old version became unreadable during the download: try again"))
+        }
+    };
+    Ok((len, Box::new(repeat)))
+}
+
+/// Logs the progress of a step, and ends it when the caller has gone.
+struct Watched<'a, W> {
+    out: W,
+    step: &'static str,
+    bytes: u64,
+    expected_bytes: u64,
+    lines: LogThrottle,
+    pieces: &'a Pieces,
+}
+
+impl<'a, W> Watched<'a, W> {
+    fn new(out: W, step: &'static str, expected_bytes: u64, pieces: &'a Pieces) -> Self {
+        Self { out, step, bytes: 0, expected_bytes, lines: LogThrottle::for_progress(), pieces }
+    }
+}
+
+impl<W: Write> Write for Watched<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.pieces.is_closed() {
+            return Err(caller_gone());
+        }
+        let written = self.out.write(bytes)?;
+        self.bytes += written as u64;
+        if self.lines.admit(Instant::now()).is_some() {
+            let (done_mib, at_most_mib) = (self.bytes >> 20, self.expected_bytes >> 20);
+            tracing::info!(target: LOG_TARGET, done_mib, at_most_mib, "{}", self.step);
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+impl<W: Seek> Seek for Watched<'_, W> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.out.seek(to)
+    }
+}
+
+/// Not `Interrupted`: that write would be repeated.
+fn caller_gone() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "nobody waits for the snapshot any more")
+}
+
+/// Sends what is written in pieces, and hashes it.
+struct Sending<'a> {
+    pieces: &'a Pieces,
+    checksum: digest::Context,
+}
+
+impl Write for Sending<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = bytes.get(..PIECE_BYTES).unwrap_or(bytes);
+        self.checksum.update(piece);
+        self.pieces.blocking_send(Ok(Bytes::copy_from_slice(piece))).map_err(|_| caller_gone())?;
+        Ok(piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The most that the state takes in a file, apart from the cluster's metadata and a few fixed pages.
@@ -156,22 +258,16 @@ pub fn save_as_of(
 }
 
 /// Sends a file in pieces, and its checksum as the last one; ends early when the caller has gone or the disk fails.
-fn send(mut file: impl Read, pieces: &mpsc::Sender<io::Result<Bytes>>) {
-    let mut checksum = digest::Context::new(&digest::SHA256);
-    loop {
-        let mut piece = Vec::with_capacity(PIECE_BYTES);
-        let read = file.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece);
-        if matches!(read, Ok(0)) {
-            break;
-        }
-        checksum.update(&piece);
-        let is_failed = read.is_err();
-        if pieces.blocking_send(read.map(|_| Bytes::from(piece))).is_err() || is_failed {
-            return;
-        }
-    }
+fn send(len: u64, source: Source<'_>, pieces: &Pieces) {
+    let mut sending = Sending { pieces, checksum: digest::Context::new(&digest::SHA256) };
+    let mut out = BufWriter::with_capacity(
+        PIECE_BYTES,
+        Watched::new(&mut sending, "sending a snapshot to a client", len, pieces),
+    );
+    let sent = source(&mut out).and_then(|()| out.flush());
+    drop(out.into_parts());
     // The caller may have gone.
-    drop(pieces.blocking_send(Ok(Bytes::copy_from_slice(checksum.finish().as_ref()))));
+    drop(pieces.blocking_send(sent.map(|()| Bytes::copy_from_slice(sending.checksum.finish().as_ref()))));
 }
 
 /// Writes the whole file; what is written to is at its end afterwards.
@@ -289,6 +385,37 @@ fn pair(version: &Version<'_>) -> (Vec<u8>, Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_nobody_waits_for_any_more_is_given_up() {
+        let (folder, (pieces, _)) = (tempfile::tempdir().unwrap(), mpsc::channel(1));
+        for expected_bytes in [0, u64::MAX] {
+            let prepared =
+                prepare(folder.path(), expected_bytes, &pieces, |out| out.write_all(&vec![7; 1 << 20]));
+            assert_eq!(prepared.err().unwrap().kind(), io::ErrorKind::BrokenPipe);
+        }
+    }
+
+    #[test]
+    fn without_room_the_same_bytes_are_sent_and_a_second_pass_that_differs_fails() {
+        let (folder, (pieces, _chunks)) = (tempfile::tempdir().unwrap(), mpsc::channel(1));
+        let sent = |expected_bytes, fill: &dyn Fn(&mut dyn Out) -> io::Result<()>| {
+            let ((len, source), mut bytes) =
+                (prepare(folder.path(), expected_bytes, &pieces, fill)?, Vec::new());
+            source(&mut bytes)?;
+            assert_eq!(len, bytes.len() as u64);
+            io::Result::Ok(bytes)
+        };
+        let (state, taken) = (crate::tests::state(), SystemTime::now());
+        let file =
+            |out: &mut dyn Out| write(&state, crate::tests::ORIGIN, taken, out).map(drop).map_err(into_io);
+        assert!(sent(u64::MAX, &file).unwrap() == sent(0, &file).unwrap());
+        for len in [1, 8192, 20_000] {
+            assert_eq!(sent(u64::MAX, &|out| out.write_all(&vec![7; len])).unwrap(), vec![7; len]);
+        }
+        let len = std::cell::Cell::new(20_000);
+        assert!(sent(u64::MAX, &|out| out.write_all(&vec![7; len.replace(19_999)])).is_err());
+    }
 
     #[test]
     fn a_version_is_encoded_as_the_protocol_has_it() {

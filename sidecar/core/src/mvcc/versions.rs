@@ -64,7 +64,9 @@ impl View {
     /// Every version that can still be read, and every write since the compacted revision, in the order of the writes. May block.
     pub fn versions(&self) -> impl Iterator<Item = Result<Version<'_>, Unreadable>> + Send {
         // The marks beside the rows, which are all over the memory.
-        let mut before: Vec<_> = super::stored::rows_before(self).map(|row| (row.mark(), row)).collect();
+        // A vector that grows would take up to three times as much while it is copied.
+        let mut before = Vec::with_capacity(super::stored::rows_before(self).count());
+        before.extend(super::stored::rows_before(self).map(|row| (row.mark(), row)));
         before.sort_unstable_by_key(|(mark, _)| *mark);
         with_values(before.into_iter().map(|(_, row)| row).chain(super::stored::rows_since(self)))
             .map(|(row, value)| Ok(version(row, value?)))

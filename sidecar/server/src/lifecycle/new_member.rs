@@ -125,35 +125,61 @@ impl NewMember {
                 ..InitialState::default()
             });
         };
-        // The file is hashed meanwhile. If it is another one, that is the error, and the state is dropped.
-        std::thread::scope(|scope| {
+        // The file is hashed meanwhile. If it is another one, that is the error.
+        let (opened, hashed) = std::thread::scope(|scope| {
             let hashing = scope.spawn(|| etcd_file::sha256(&path));
-            let initial = match migration {
-                None => self.restore(cluster, &path, revision_bump, &exclude),
-                Some(migration) => Verified::open_checked(&path, revision_bump, self.quota_bytes)
-                    .and_then(|file| self.migrate(cluster, file, migration, wanted)),
+            let opened = match migration {
+                None => self.open(&path, revision_bump, &exclude),
+                Some(migration) => {
+                    self.open_migrated(&path, revision_bump, migration).map(|file| (file, None))
+                }
             };
-            let hashed = hashing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            match hashed.map_err(LifecycleRefusal::Disk)? {
-                found if found == wanted => Ok(initial?),
-                found => Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into()),
-            }
-        })
+            (opened, hashing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        let found = hashed.map_err(LifecycleRefusal::Disk)?;
+        if found != wanted {
+            return Err(FoundingRefusal::OtherFile { wanted, found: Some(found) }.into());
+        }
+        let (mut file, excluded_keys) = opened?;
+        // The volume need not hold the file and its values together. If this attempt fails, the file must be staged again.
+        if !file.fits_twice() {
+            file.consume()?;
+            self.dir().drop_staged().map_err(super::refusal)?;
+        }
+        let mut initial = self.load(cluster, &file, Some(wanted))?;
+        if let Some(migration) = migration {
+            ancestry::record_migration(&mut initial.state, cluster, migration, file.found.revision);
+        }
+        Ok(InitialState { excluded_keys, ..initial })
     }
 
-    fn migrate(
+    fn open_migrated<'a>(
         &self,
-        cluster: ClusterId,
-        mut file: Verified<'_>,
+        path: &'a Path,
+        bump: Option<i64>,
         migration: Migration,
-        sha256: Sha256,
-    ) -> Result<InitialState, FileError> {
+    ) -> Result<Verified<'a>, FileError> {
+        let mut file = Verified::open_checked(path, bump, self.quota_bytes)?;
         if migration.keep_revisions {
             file.keep_revisions()?;
         }
-        let mut initial = self.load(cluster, &file, Some(sha256))?;
-        ancestry::record_migration(&mut initial.state, cluster, migration, file.found.revision);
-        Ok(initial)
+        Ok(file)
+    }
+
+    /// Also returns how many keys are excluded; `None` without exclusions.
+    fn open<'a>(
+        &self,
+        path: &'a Path,
+        bump: Option<i64>,
+        exclude: &Exclusions,
+    ) -> Result<(Verified<'a>, Option<u64>), FileError> {
+        let dir = self.dir().path().to_owned();
+        let mut file = Verified::open(path, bump, self.quota_bytes, &dir)?;
+        let excluded_keys = (!exclude.is_empty()).then(|| file.exclude(exclude)).transpose()?;
+        if let Some(excluded_keys) = excluded_keys {
+            tracing::info!(excluded_keys, "keys were excluded from the restore");
+        }
+        Ok((file, excluded_keys))
     }
 
     fn restore(
@@ -163,12 +189,7 @@ impl NewMember {
         bump: Option<i64>,
         exclude: &Exclusions,
     ) -> Result<InitialState, FileError> {
-        let dir = self.dir().path().to_owned();
-        let mut file = Verified::open(path, bump, self.quota_bytes, &dir)?;
-        let excluded_keys = (!exclude.is_empty()).then(|| file.exclude(exclude)).transpose()?;
-        if let Some(excluded_keys) = excluded_keys {
-            tracing::info!(excluded_keys, "keys were excluded from the restore");
-        }
+        let (file, excluded_keys) = self.open(path, bump, exclude)?;
         Ok(InitialState { excluded_keys, ..self.load(cluster, &file, None)? })
     }
 
