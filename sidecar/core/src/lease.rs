@@ -131,6 +131,12 @@ impl Leases {
         self.len() == 0
     }
 
+    /// How many keys have a lease.
+    #[must_use]
+    pub fn attached_keys(&self) -> usize {
+        self.attached.len()
+    }
+
     /// What the table costs, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {

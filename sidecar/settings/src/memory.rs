@@ -42,6 +42,12 @@ pub fn needed_for_keyspace(keyspace_bytes: u64) -> u64 {
     keyspace_bytes.saturating_mul(2).saturating_add(MIN_BUFFERS_BYTES).max(MIN_LIMIT_BYTES)
 }
 
+/// As [`needed_for_keyspace`], for a singleton's files. Its few wrappers leave most buffers empty.
+#[must_use]
+pub fn needed_for_files(keyspace_bytes: u64) -> u64 {
+    keyspace_bytes.saturating_add(keyspace_bytes / 4).saturating_add(80 << 20).max(MIN_LIMIT_BYTES)
+}
+
 /// The largest keyspace that a limit is sized for: the inverse of [`needed_for_keyspace`].
 #[must_use]
 pub const fn keyspace_for_limit(limit_bytes: u64) -> u64 {

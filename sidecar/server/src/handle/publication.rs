@@ -49,6 +49,8 @@ pub struct Summary {
     pub memory_bytes: u64,
     /// The number of leases.
     pub leases: usize,
+    /// The number of keys with a lease.
+    pub leased_keys: usize,
     /// The number of alarms that clients raised.
     pub alarms: usize,
     /// The number of keys whose value is lost.
@@ -66,6 +68,7 @@ impl Summary {
             size_bytes: kv.size_bytes(),
             memory_bytes: kv.memory_bytes(),
             leases: kv.leases().len(),
+            leased_keys: kv.leases().attached_keys(),
             alarms: kv.alarms().len(),
             lost_keys: kv.lost_count(),
         }

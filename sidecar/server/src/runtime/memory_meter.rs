@@ -41,7 +41,7 @@ pub fn measured_space(
         tracing::warn!(%error, "memory use cannot be measured, so the keyspace may outgrow the memory limit");
         return Ok(space);
     }
-    let meter = Meter { limit, file, keys: None };
+    let meter = Meter { limit, file, keys: None, overestimate_bytes: 0 };
     let (weak, published) = (Arc::downgrade(&space), Arc::downgrade(published));
     std::thread::Builder::new().name("memory".to_string()).spawn(move || meter.run(&weak, &published))?;
     Ok(space)
@@ -51,6 +51,7 @@ struct Meter {
     limit: Limit,
     file: UsageFile,
     keys: Option<KeyLengths>,
+    overestimate_bytes: u64,
 }
 
 /// The total length of the live keys, and when it was summed.
@@ -74,6 +75,7 @@ impl Meter {
             // A read fails while the process has no free file descriptor. The last pressure then stays.
             let usage = if is_large { self.measure(&published, summary) } else { Ok(Usage::default()) };
             if let Ok(usage) = usage {
+                self.overestimate_bytes = usage.overestimate();
                 published.deletes().measured(self.limit.deletable_keys(usage));
                 self.report(usage, &space);
             }
@@ -89,6 +91,8 @@ impl Meter {
             application_bytes,
             keys: summary.keys as u64,
             key_bytes,
+            overestimate_bytes: self.overestimate_bytes,
+            leased_keys: summary.leased_keys as u64,
         })
     }
 

@@ -5,13 +5,15 @@
 use k8s_openapi::api::core::v1::{Container, Pod as KubePod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use outrigger_resources::cluster::build::SIDECAR;
+use outrigger_resources::cluster::build::{SIDECAR, has_files};
 use outrigger_resources::cluster::in_place::{Restart, patched_at, was_replaced};
 use outrigger_resources::cluster::status::Findings;
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::quantity::bytes;
 use outrigger_settings::flags::{self, Setting};
-use outrigger_settings::memory::{ClientLimits, data_bytes, needed_bytes, needed_for_keyspace};
+use outrigger_settings::memory::{
+    ClientLimits, data_bytes, needed_bytes, needed_for_files, needed_for_keyspace,
+};
 
 use super::observe::Observed;
 use super::pod_status::{ended, statuses, waiting};
@@ -128,7 +130,9 @@ fn too_small(pod: &KubePod, keyspace_bytes: u64) -> Option<String> {
     let (data, cause) = if limit_bytes < worst_case {
         // Rounded, so that the message does not change with every write.
         let keyspace = keyspace_bytes.div_ceil(KEYSPACE_STEP_BYTES).saturating_mul(KEYSPACE_STEP_BYTES);
-        (needed_for_keyspace(keyspace).saturating_add(data_bytes(0, application)), "data")
+        let stores_files = pod.spec.iter().flat_map(|spec| &spec.containers).any(has_files);
+        let needed = if stores_files { needed_for_files(keyspace) } else { needed_for_keyspace(keyspace) };
+        (needed.saturating_add(data_bytes(0, application)), "data")
     } else {
         (worst_case, "quota")
     };

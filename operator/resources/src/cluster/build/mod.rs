@@ -41,7 +41,7 @@ pub use self::labels::{
 pub(super) use self::labels::{MEMBER_LABEL, NAMESPACE_LABEL};
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
-pub(super) use self::pod::has_files;
+pub use self::pod::has_files;
 pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR};
 pub use self::secrets::secret;
 use super::budget::Needed;

@@ -110,6 +110,16 @@ fn the_limit_must_cover_the_keys_in_memory_and_not_the_quota() {
 }
 
 #[test]
+fn the_keys_of_a_singletons_files_need_less_memory_than_others() {
+    let sidecar = json!({"name": SIDECAR, "args": ["--quota-bytes=49392123904"], "resources": {"limits": {"memory": "256Mi"}}});
+    let program = json!({"name": "app", "command": ["/outrigger-elect/outrigger", "elect", "--files=/data"]});
+    let pod = json!({"metadata": {}, "spec": {"containers": [sidecar, program]}});
+    let pod = serde_json::from_value(pod).unwrap();
+    assert_eq!(too_small(&pod, 140 << 20), None);
+    assert!(too_small(&pod, 176 << 20).unwrap().contains("may need 300Mi"));
+}
+
+#[test]
 fn the_memory_limit_must_cover_the_client_limits_that_the_pod_sets() {
     let variables = json!([
         {"name": "OUTRIGGER_MAX_CLIENT_CONNECTIONS", "value": "2048"}, {"name": "OUTRIGGER_MAX_WATCH_STREAMS", "value": "4096"},

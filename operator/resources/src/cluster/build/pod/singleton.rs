@@ -20,7 +20,8 @@ const COMMAND_START_SECONDS: i32 = 60;
 const EVICTABLE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
 /// Whether this container's wrapper stores files.
-pub(crate) fn has_files(container: &core::Container) -> bool {
+#[must_use]
+pub fn has_files(container: &core::Container) -> bool {
     let command = container.command.as_deref().unwrap_or_default();
     let mut flags = command.iter().take_while(|word| *word != "--");
     command.first().is_some_and(|program| program == PROGRAM)
