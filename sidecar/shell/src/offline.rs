@@ -135,6 +135,7 @@ pub(crate) fn config(cluster: ClusterId, member: MemberId) -> NodeConfig {
         understands: Level::UNDERSTOOD,
         raise_level_after_ticks: 0,
         trailing_bytes: 0,
+        max_pinned_bytes: 0,
         is_arbiter: false,
         buffers: Buffers::FULL,
     }

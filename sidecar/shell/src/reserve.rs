@@ -17,13 +17,13 @@ pub const RETRY: Duration = Duration::from_secs(1);
 
 /// What the next snapshot of this state may write, with value files of `file_bytes`.
 ///
-/// The snapshot only refers to stored values. But a sparse file can be deleted only after its live values were copied: room for
-/// three files lets a snapshot gain at least one, and an eighth of the values lets a few snapshots collect all garbage.
+/// The snapshot only refers to stored values. But a sparse file can be deleted only after its live values were copied: each
+/// snapshot on a full disk moves up to three files, and what it gains is room for the next one.
 #[must_use]
 pub fn needed_bytes(view: &View, file_bytes: u64) -> u64 {
     let stored_bytes = view.stored_bytes();
     let snapshot_bytes = view.size_bytes() - stored_bytes + view.app_log().total_bytes();
-    snapshot_bytes + stored_bytes.min((stored_bytes / 8).max(3 * file_bytes))
+    snapshot_bytes + stored_bytes.min(3 * file_bytes)
 }
 
 /// The state of the disk and of the reserve.

@@ -1,5 +1,7 @@
 //! When value files waste so much disk space that a snapshot is due, however short the WAL is.
 
+use outrigger_storage::snapshot_store::ValueOptions;
+
 /// The disk space of a member's values.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueSpace {
@@ -14,7 +16,7 @@ pub struct ValueSpace {
 /// Compacted values: only a snapshot frees their files.
 #[derive(Debug)]
 pub struct Garbage {
-    file_bytes: u64,
+    options: ValueOptions,
     /// The least garbage since the last request. A snapshot leaves some, which must not cause the next one.
     floor_bytes: u64,
     /// The garbage at the last request.
@@ -24,22 +26,25 @@ pub struct Garbage {
 }
 
 impl Garbage {
-    /// For value files of this size.
+    /// For value files with these settings.
     #[must_use]
-    pub const fn new(file_bytes: u64) -> Self {
-        Self { file_bytes, floor_bytes: 0, requested_bytes: 0, stalled_rounds: 0 }
+    pub const fn new(options: ValueOptions) -> Self {
+        Self { options, floor_bytes: 0, requested_bytes: 0, stalled_rounds: 0 }
     }
 
     /// Whether to request a snapshot now. Call it about once a second.
     pub fn is_snapshot_due(&mut self, space: ValueSpace) -> bool {
+        let file_bytes = self.options.file_bytes;
         let garbage_bytes = space.disk_bytes.saturating_sub(space.live_bytes);
         self.floor_bytes = self.floor_bytes.min(garbage_bytes);
-        let is_much = space.is_disk_full || garbage_bytes > space.live_bytes / 2 + 2 * self.file_bytes;
-        // On a full disk a snapshot moves only what fits in the reserve, so one that gained space is followed by another.
-        let has_gained = garbage_bytes + self.file_bytes / 4 < self.requested_bytes;
-        let is_unfinished = space.is_disk_full && garbage_bytes > self.file_bytes;
-        let is_due = (is_unfinished && has_gained)
-            || (is_much && garbage_bytes > self.floor_bytes + self.file_bytes / 4);
+        let is_excessive =
+            garbage_bytes > self.options.allowed_garbage_bytes(space.live_bytes) + 2 * file_bytes;
+        let is_much = space.is_disk_full || is_excessive;
+        // A snapshot moves only a few files, so one that gained space is followed by another.
+        let has_gained = garbage_bytes + file_bytes / 4 < self.requested_bytes;
+        let is_unfinished = space.is_disk_full && garbage_bytes > file_bytes;
+        let is_due = ((is_unfinished || is_excessive) && has_gained)
+            || (is_much && garbage_bytes > self.floor_bytes + file_bytes / 4);
         if is_due {
             (self.floor_bytes, self.requested_bytes) = (garbage_bytes, garbage_bytes);
         }
@@ -73,6 +78,19 @@ impl Copies {
 mod tests {
     use super::*;
 
+    fn options(quota_bytes: u64) -> ValueOptions {
+        ValueOptions { file_bytes: 100, quota_bytes, ..ValueOptions::default() }
+    }
+
+    #[test]
+    fn near_the_quota_snapshots_follow_each_other_until_little_garbage_is_left() {
+        let mut garbage = Garbage::new(options(16_000));
+        let due = [17_200, 18_000, 18_000, 17_600, 17_300, 17_200].map(|disk_bytes| {
+            garbage.is_snapshot_due(ValueSpace { disk_bytes, live_bytes: 15_000, is_disk_full: false })
+        });
+        assert_eq!(due, [false, true, false, true, true, false]);
+    }
+
     #[test]
     fn a_snapshot_is_requested_once_after_many_values_were_copied() {
         let mut copies = Copies::default();
@@ -82,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_retries_with_a_backoff_that_each_gain_resets() {
-        let mut garbage = Garbage::new(100);
+        let mut garbage = Garbage::new(options(u64::MAX));
         let mut requests = |disk_bytes, is_disk_full| -> Vec<u32> {
             let space = ValueSpace { disk_bytes, live_bytes: 1000, is_disk_full };
             (0..20).filter(|_| garbage.is_snapshot_due(space)).collect()
@@ -95,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_requested_once_for_much_garbage_or_on_a_full_disk() {
-        let mut garbage = Garbage::new(100);
+        let mut garbage = Garbage::new(options(u64::MAX));
         for (garbage_bytes, is_disk_full, is_due) in [
             (700, false, false),
             (701, false, true),

@@ -14,6 +14,8 @@ use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, caught_up, delete_and_com
 const QUOTA_BYTES: u64 = 192 << 20;
 /// 4 × quota + 512Mi, where the constant is eight WAL segments.
 const MINIMUM_BYTES: u64 = 4 * QUOTA_BYTES + 8 * (6 << 20);
+/// 1.25 × quota, and only half of the 2Gi: the rest is for keys, and for the WAL of a transfer.
+const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
 const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10 };
 const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0 };
 const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
@@ -114,30 +116,46 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_minimum_volume_holds_sparse_value_files_and_an_install_without_filling_up() -> Result<()> {
-    // Slow readers may keep a quarter of the quota.
-    let mut test = Fixture::start(3, MINIMUM_BYTES - QUOTA_BYTES / 4, VALUES).await?;
+async fn the_minimum_volume_holds_a_quota_of_values_their_garbage_and_an_install() -> Result<()> {
+    let mut test = Fixture::start(3, LARGE_QUOTA_MINIMUM_BYTES, VALUES).await?;
     test.fill_to(QUOTA_BYTES).await?;
     for _ in 0..3 {
-        // Files that are 11/16 live are just too dense to be rewritten.
+        // Files that are 11/16 live are rewritten only near the quota.
         test.delete_below("05").await?;
         test.fill_to(QUOTA_BYTES).await?;
     }
-    let are_sparse = async || {
+    let are_dense = async || {
         let bytes = test.cluster.member(2)?.metric(FILES_BYTES).await?;
-        ensure!(bytes > QUOTA_BYTES / 10 * 14, "they take {bytes} bytes");
+        ensure!(bytes < QUOTA_BYTES / 4 * 5, "they take {bytes} bytes");
         Ok(())
     };
-    test.cluster.seen("sparse value files", are_sparse).await?;
-    // The running members now rewrite every file at once.
+    test.cluster.seen("dense value files", are_dense).await?;
+    // The running members now rewrite every file at once, and the follower has no room for both states.
     let follower = test.install_at_the_quota("09").await?;
     let in_memory = test.cluster.status(follower).await?.keyspace_memory_bytes;
     ensure!(in_memory < QUOTA_BYTES / 64, "{in_memory} bytes did not fit on the volume");
-    for member in &mut test.cluster.members {
+    for (place, member) in test.cluster.members.iter_mut().enumerate() {
         let log = member.process()?.log_tail(1000);
-        ensure!(!log.contains("the disk is full"), "{log}");
+        ensure!(place == follower || !log.contains("the disk is full"), "{log}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_fill_the_volume_before_the_quota_can_be_replaced_and_installed() -> Result<()> {
+    let mut test = Fixture::start(3, LARGE_QUOTA_MINIMUM_BYTES, KEYS).await?;
+    test.fill_to(QUOTA_BYTES / 4).await?;
+    let follower = if test.cluster.leader().await? == 2 { 1 } else { 2 };
+    let last = test.cluster.status(follower).await?.last_index;
+    test.cluster.kill(follower)?;
+    while test.cluster.leader_status().await?.first_index <= last + 2 {
+        test.delete_below("16").await?;
+        test.fill_to(QUOTA_BYTES / 4).await?;
+    }
+    test.cluster.spawn(follower)?;
+    test.delete_below("16").await?;
+    test.cluster.put(0, "probe", "").await?;
+    caught_up(&test.cluster, follower).await
 }
 
 /// Keys are in every snapshot, and the WAL grows to a snapshot's size, so these members may need their reserve.

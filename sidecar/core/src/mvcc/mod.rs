@@ -41,7 +41,7 @@ pub use read::pair::Pair;
 pub use read::range::Lookup;
 pub use read::selection::{Paused, Selection};
 pub use response::*;
-pub use snapshot::ExpandedChunk;
+pub use snapshot::{ExpandedChunk, with_stored_values};
 pub use state::alarms::{Alarms, MAX_ALARMS};
 pub(crate) use state::row::Mark;
 pub use state::view::View;

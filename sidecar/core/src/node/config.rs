@@ -49,6 +49,8 @@ pub struct NodeConfig {
     pub raise_level_after_ticks: u64,
     /// Entries kept below a snapshot for followers that are slightly late, in bytes.
     pub trailing_bytes: usize,
+    /// The most entries that are kept for the receiver of a snapshot, in bytes.
+    pub max_pinned_bytes: u64,
     /// How many bytes of entries may be in memory.
     pub buffers: Buffers,
     /// Whether this member has no application beside it, and so leads only while no other voter can.

@@ -336,7 +336,13 @@ impl Node {
     /// Releases the log below the newest snapshot, whose mark is durable.
     fn truncate(&mut self) {
         let Some(snapshot) = self.raw.store().snapshot_header().map(|header| header.index) else { return };
-        let (pinned, trailing_bytes) = self.space.kept_log(snapshot, self.config.trailing_bytes);
+        let raft = &self.raw.raft;
+        self.space.follow_receivers(snapshot, |member| {
+            let progress = raft.prs().get(member.0).filter(|_| raft.state == raft::StateRole::Leader)?;
+            Some(Index(progress.matched))
+        });
+        let (pinned, trailing_bytes) =
+            self.space.kept_log(snapshot, self.config.trailing_bytes, self.config.max_pinned_bytes);
         let trailing = self.raw.store().trailing(snapshot, trailing_bytes);
         let below = if mutant!(ReleasedTooFar) {
             self.applying.applied()
@@ -367,7 +373,7 @@ impl Node {
     }
 
     pub(super) fn snapshot_sent(&mut self, to: MemberId, delivery: Delivery) {
-        let index = self.space.stream_ends(to);
+        let index = self.space.stream_ends(to, delivery == Delivery::Delivered);
         let newest = self.raw.store().snapshot_header().map(|header| header.index);
         if delivery == Delivery::NoFile && index == newest {
             // If an older file is gone, the newer snapshot is sent next; only a missing newest file needs a new snapshot.

@@ -203,6 +203,7 @@ fn config(own: Route, boot: u64) -> NodeConfig {
         tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 10,
+        max_pinned_bytes: 256 << 20,
         is_arbiter: false,
         buffers: Buffers::FULL,
     }

@@ -53,6 +53,8 @@ const MAX_PENDING: usize = INBOX_CAPACITY;
 const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 /// Entries kept below a snapshot: a follower that was away for seconds needs no snapshot.
 const TRAILING_BYTES: usize = 16 << 20;
+/// The WAL that is kept for the receiver of a snapshot. A larger quota means longer transfers, and keeps more.
+const MIN_PINNED_BYTES: u64 = 256 << 20;
 /// Value files are at least so large that this many hold the quota, because each stays open.
 const VALUE_FILES_PER_QUOTA: u64 = 128;
 /// A read of a value file that takes longer counts as hung.
@@ -172,6 +174,7 @@ impl Lifecycle {
             tick: self.config.heartbeat_interval,
             raise_level_after_ticks: self.config.raise_level_after_ticks,
             trailing_bytes: TRAILING_BYTES,
+            max_pinned_bytes: MIN_PINNED_BYTES.max(self.config.quota_bytes / 16),
             buffers: self.config.memory.node,
             is_arbiter: self.config.is_arbiter,
         };
@@ -183,6 +186,7 @@ impl Lifecycle {
         let memory = &self.config.memory;
         ValueOptions {
             file_bytes: self.config.wal_segment_bytes.max(self.config.quota_bytes / VALUE_FILES_PER_QUOTA),
+            quota_bytes: self.config.quota_bytes,
             cache_bytes: (memory.value_cache_bytes - memory.clients.held_value_bytes) as u64,
             read_timeout: Some(VALUE_READ_TIMEOUT),
             fail: |error| crate::process::fatal::exit("a value file cannot be used", error),

@@ -110,6 +110,7 @@ fn recover_from(fs: &SimFs, dir: &Path) -> Result<Recovered, RecoveryError> {
         tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 0,
+        max_pinned_bytes: 256 << 20,
         is_arbiter: false,
         buffers: Buffers::FULL,
     };

@@ -55,6 +55,8 @@ type Four = [(&'static str, String); 4];
 pub struct Metrics {
     registry: Registry,
     started: Instant,
+    /// When a piece of a snapshot last arrived, the bytes so far, and the total.
+    received_snapshot: std::sync::Mutex<Option<(Instant, u64, u64)>>,
     peers: peers::Peers,
     clocks: clocks::Clocks,
     log: LogMetrics,
@@ -205,6 +207,23 @@ impl Metrics {
             self.log.snapshots_taken.inc();
             self.log.snapshot_seconds.observe(took.as_secs_f64());
         }
+    }
+
+    /// So many bytes of a snapshot have arrived.
+    pub fn receiving_snapshot(&self, bytes: u64, total_bytes: u64) {
+        *self.received_snapshot.lock().unwrap_or_else(std::sync::PoisonError::into_inner) =
+            (bytes < total_bytes).then(|| (Instant::now(), bytes, total_bytes));
+    }
+
+    /// Describes a transfer that is under way. It changes in steps, because the operator writes each change to the API server.
+    #[must_use]
+    pub fn snapshot_progress(&self) -> Option<String> {
+        const STALLED_AFTER: Duration = Duration::from_secs(10);
+        let (at, bytes, total) =
+            (*self.received_snapshot.lock().unwrap_or_else(std::sync::PoisonError::into_inner))?;
+        let percent = u128::from(bytes) * 20 / u128::from(total) * 5;
+        (at.elapsed() < STALLED_AFTER)
+            .then(|| format!("receiving a snapshot: {percent} % of {} MiB", total.div_ceil(1 << 20)))
     }
 
     /// The applier applied a batch: how many entries, and how long it took.

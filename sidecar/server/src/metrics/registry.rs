@@ -85,6 +85,7 @@ pub(super) fn build() -> Metrics {
     Metrics {
         registry,
         started: Instant::now(),
+        received_snapshot: <_>::default(),
         peers: Peers::default(),
         clocks: <_>::default(),
         log,

@@ -35,10 +35,16 @@ impl HealerThread {
             let (values, board) = (wiring.snapshots.store().values(), wiring.published.repairs());
             while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let lost_keys = wiring.published.summary().map_or(0, |summary| summary.lost_keys);
+                let restores = values.restores();
                 if healer.is_due(started.elapsed(), values, lost_keys, board)
                     && let Some(view) = network.view()
                 {
-                    let go_on = || stopped.try_recv() == Err(TryRecvError::Empty) && !values.are_reads_hung();
+                    let go_on = || {
+                        stopped.try_recv() == Err(TryRecvError::Empty)
+                            && !values.are_reads_hung()
+                            && !values.is_being_replaced()
+                            && values.restores() == restores
+                    };
                     let healed = Healer::pass(&view, values, &network, board, go_on);
                     network.propose(healed.declarations);
                     if healed.is_snapshot_due {

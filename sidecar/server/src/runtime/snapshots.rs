@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use outrigger_core::snapshot::SnapshotHeader;
-use outrigger_core::types::MemberId;
+use outrigger_core::types::{Index, MemberId};
 pub use outrigger_shell::snapshots::{SnapshotError, Snapshots, id_of};
 use outrigger_storage::snapshot_store::{Incoming, Outgoing, SnapshotId, StoreError, Transfer};
 
@@ -100,6 +100,11 @@ impl Receiving {
         self.file.offset()
     }
 
+    /// See [`Incoming::log_ends_at`].
+    pub fn log_ends_at(&mut self, last: Index) {
+        self.file.log_ends_at(last);
+    }
+
     /// Checks a piece against the peer's checksum, writes it and returns `self`.
     ///
     /// # Errors
@@ -126,7 +131,7 @@ impl Receiving {
 pub(crate) mod tests {
     use std::path::Path;
 
-    use outrigger_core::types::{ClusterId, Index, Term};
+    use outrigger_core::types::{ClusterId, Term};
     use outrigger_storage::fs::RealFs;
     use outrigger_storage::snapshot_store::SnapshotStore;
 

@@ -120,12 +120,6 @@ impl Space {
         self.snapshot_bytes.load(Ordering::Relaxed)
     }
 
-    /// The quota.
-    #[must_use]
-    pub const fn quota_bytes(&self) -> u64 {
-        self.quota_bytes
-    }
-
     /// The current shortage.
     #[must_use]
     pub fn shortage(&self) -> Shortage {

@@ -51,7 +51,8 @@ impl Healer {
         if !has_work || stats.damage_events > self.damage_events || findings.are_values_confirmed {
             *self = Self { damage_events: stats.damage_events, ..Self::default() };
         }
-        let is_due = has_work && now >= self.next_pass && !values.are_reads_hung();
+        let is_due =
+            has_work && now >= self.next_pass && !values.are_reads_hung() && !values.is_being_replaced();
         if is_due {
             self.interval = (2 * self.interval).clamp(MIN_INTERVAL, MAX_INTERVAL);
             self.next_pass = now + self.interval;

@@ -19,14 +19,16 @@
 //! The CRC-32C of the whole file, which peers compare, follows from the trailer, without reading the file.
 //!
 //! A file of version 1 is self-contained. Version 2 refers to value files. Its first chunk lists them: repeated
-//! ID `u64` and needed length `u64`. It is never sent to a peer.
+//! ID `u64` and needed length `u64`. An entry may be there more than once. It is never sent to a peer.
+
+use std::path::Path;
 
 use bytes::BufMut;
 use outrigger_core::types::{ClusterId, Index, Term};
 
 use crate::codec::{Fields, len32};
 
-use super::{SnapshotId, ValueList};
+use super::{SnapshotId, StoreError, ValueList};
 
 /// The largest chunk and the largest header, which bounds the memory for reading one.
 ///
@@ -36,6 +38,7 @@ pub const MAX_CHUNK_BYTES: usize = 17 << 20;
 pub(super) const PREFACE_BYTES: usize = 48;
 pub(super) const CHUNK_HEAD_BYTES: usize = 8;
 pub(super) const TRAILER_BYTES: usize = 32;
+pub(super) const LIST_ENTRY_BYTES: usize = 16;
 
 const MAGIC: &[u8; 8] = b"ORSNAPSH";
 const END_MAGIC: &[u8; 4] = b"OREN";
@@ -90,14 +93,27 @@ impl Preface {
         (header_bytes <= MAX_CHUNK_BYTES).then_some(Self { crc, version, cluster, id, header_bytes })
     }
 
-    /// The file's format version, if another version wrote it.
-    pub(super) fn other_version(&self) -> Option<u32> {
-        (!matches!(self.version, SELF_CONTAINED | WITH_VALUE_FILES)).then_some(self.version)
-    }
-
-    /// Whether the checksum matches these bytes: the preface and the header.
-    pub(super) fn covers(&self, bytes: &[u8]) -> bool {
-        bytes.get(12..).is_some_and(|covered| crc32c::crc32c(covered) == self.crc)
+    /// Checks that `start`, which is the preface and the header, is intact and belongs to this snapshot.
+    pub(super) fn check(
+        &self,
+        start: &[u8],
+        cluster: ClusterId,
+        id: SnapshotId,
+        path: &Path,
+    ) -> Result<(), StoreError> {
+        let path = path.to_path_buf();
+        let is_whole = start.len() == PREFACE_BYTES + self.header_bytes;
+        if !is_whole || start.get(12..).is_none_or(|covered| crc32c::crc32c(covered) != self.crc) {
+            Err(StoreError::Damaged { path, offset: 0, reason: "its header does not validate" })
+        } else if !matches!(self.version, SELF_CONTAINED | WITH_VALUE_FILES) {
+            Err(StoreError::Version { path, version: self.version })
+        } else if self.cluster != cluster {
+            Err(StoreError::OtherCluster { path, found: self.cluster, expected: cluster })
+        } else if self.id != id {
+            Err(StoreError::OtherSnapshot { path, found: self.id })
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -10,6 +10,7 @@ mod incoming;
 mod outgoing;
 mod reader;
 mod reserve;
+mod unpacking;
 mod values;
 mod writer;
 
@@ -229,6 +230,8 @@ pub struct SnapshotStore {
     /// Held while the reserve grows or is used: a file that becomes a snapshot must not grow at the same time.
     reserve: Arc<Mutex<()>>,
     values: Arc<ValueLog>,
+    /// The large transfer that is under way, or that has ended and is not marked yet.
+    unpacking: Arc<Mutex<Option<unpacking::Unpacking>>>,
     /// Takes the values of a restored snapshot that are in no value file.
     sink: Option<Arc<dyn ValueStore>>,
 }
@@ -245,7 +248,7 @@ impl SnapshotStore {
     pub fn new(fs: Arc<dyn FileSystem>, data_dir: &Path, cluster: ClusterId) -> Self {
         let dir = snapshot_dir(data_dir);
         let values = Arc::new(ValueLog::new(Arc::clone(&fs), dir.clone(), None));
-        Self { fs, dir, cluster, reserve: Arc::default(), values, sink: None }
+        Self { fs, dir, cluster, reserve: Arc::default(), values, unpacking: Arc::default(), sink: None }
     }
 
     /// The store of a running member, which also writes value files. Only one may exist for a directory.
@@ -381,8 +384,10 @@ impl SnapshotStore {
     /// # Errors
     /// When the disk fails.
     pub fn abandon_all_but(&self, transfer: &Transfer) -> Result<usize, StoreError> {
-        let kept = transfer.file_name();
-        self.delete(|name| Transfer::parse_id(name).is_some() && name != kept)
+        let kept = (!self.values.unpacks(transfer.len)).then(|| transfer.file_name());
+        let unpacked = self.discard_unpacking(|other| other != *transfer)?;
+        Ok(unpacked
+            + self.delete(|name| Transfer::parse_id(name).is_some() && Some(name) != kept.as_deref())?)
     }
 
     /// The finished snapshots, oldest first, marked or not.
@@ -406,6 +411,7 @@ impl SnapshotStore {
     pub fn purge(&self, newest: &SnapshotMark) -> Result<usize, StoreError> {
         let newest = SnapshotId::from(newest);
         self.values.unpin_before(newest);
+        self.discard_unpacking(|transfer| transfer.id <= newest)?;
         self.delete(|name| match SnapshotId::parse(name) {
             Some(id) => id < newest,
             None => {
@@ -420,7 +426,8 @@ impl SnapshotStore {
     /// # Errors
     /// When the disk fails.
     pub fn discard_transfers(&self, upto: SnapshotId) -> Result<usize, StoreError> {
-        self.delete(|name| Transfer::parse_id(name).is_some_and(|id| id <= upto))
+        let unpacked = self.discard_unpacking(|transfer| transfer.id <= upto)?;
+        Ok(unpacked + self.delete(|name| Transfer::parse_id(name).is_some_and(|id| id <= upto))?)
     }
 
     /// Deletes all files but the marked snapshot, its value files, the reserve and transfers that may resume, and returns how many were

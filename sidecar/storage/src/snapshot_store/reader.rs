@@ -61,19 +61,7 @@ impl SnapshotReader {
         let start = read(&*file, path, 0, PREFACE_BYTES)?;
         let preface = Preface::decode(&start).ok_or_else(|| damaged(0, "its preface does not validate"))?;
         let start = read(&*file, path, 0, PREFACE_BYTES + preface.header_bytes)?;
-        if start.len() < PREFACE_BYTES + preface.header_bytes || !preface.covers(&start) {
-            return Err(damaged(0, "its header does not validate"));
-        }
-        if let Some(version) = preface.other_version() {
-            return Err(StoreError::Version { path: path.to_path_buf(), version });
-        }
-        if preface.cluster != store.cluster {
-            let (found, expected) = (preface.cluster, store.cluster);
-            return Err(StoreError::OtherCluster { path: path.to_path_buf(), found, expected });
-        }
-        if preface.id != id {
-            return Err(StoreError::OtherSnapshot { path: path.to_path_buf(), found: preface.id });
-        }
+        preface.check(&start, store.cluster, id, path)?;
         let end = len
             .checked_sub(TRAILER_BYTES as u64)
             .filter(|end| *end >= start.len() as u64)

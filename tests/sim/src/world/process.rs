@@ -245,6 +245,7 @@ impl World {
             tick: std::time::Duration::from_millis(100),
             raise_level_after_ticks: 100,
             trailing_bytes: TRAILING_BYTES,
+            max_pinned_bytes: 256 << 20,
             buffers: Buffers::FULL,
             is_arbiter: self.is_arbiter(process.at.pod),
         };

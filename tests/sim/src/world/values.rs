@@ -72,6 +72,8 @@ impl Keeper {
             file_bytes: (snapshot_every_bytes / files).max(MIN_FILE_BYTES),
             cache_bytes: random.pick(&CACHE_BYTES).copied().unwrap_or_default(),
             max_inline_bytes: random.pick(&MAX_INLINE_BYTES).copied().unwrap_or_default(),
+            // With the small quota, snapshots are unpacked as they arrive, and little garbage may stay.
+            quota_bytes: if (world.schedule.seed ^ u64::from(incarnation)) % 2 == 0 { u64::MAX } else { 0 },
             read_timeout: None,
             fail,
         };
@@ -79,7 +81,7 @@ impl Keeper {
             pod,
             disk: process.disk.clone(),
             options,
-            garbage: Garbage::new(options.file_bytes),
+            garbage: Garbage::new(options),
             copies: Copies::default(),
             random,
         }

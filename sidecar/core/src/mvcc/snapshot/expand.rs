@@ -1,9 +1,9 @@
-//! Turns the chunks of a snapshot that refers to value files into chunks that contain the values, for another member.
+//! Turns the chunks of a snapshot that refers to value files into chunks that contain the values, for another member, and back.
 
 use bytes::{BufMut, Bytes};
 
 use super::super::state::row::Row;
-use super::read::take_row;
+use super::read::{take_bytes, take_row};
 use super::write::{CHUNK_BYTES, LENGTH_BYTES, put_self_contained};
 use super::{FORMAT, Kind, format_of};
 use crate::mvcc::stored::StoredValue;
@@ -76,4 +76,36 @@ impl ExpandedChunk {
         }
         Ok(chunk)
     }
+}
+
+/// The reverse of [`ExpandedChunk`]: gives the values over `max_inline_bytes` to `store`, and refers to the file and offset that it returns.
+///
+/// Returns `None` if the chunk does not decode, or refers to a file that is not in `files`.
+///
+/// # Errors
+/// Those of `store`.
+pub fn with_stored_values<E>(
+    chunk: &[u8],
+    files: &ValueFiles,
+    max_inline_bytes: usize,
+    mut store: impl FnMut(&[u8]) -> Result<(u64, u32), E>,
+) -> Result<Option<Vec<u8>>, E> {
+    let Some((kind, mut rest)) = chunk.split_first() else { return Ok(None) };
+    if !matches!(Kind::of(*kind), Some(Kind::Before | Kind::Since)) {
+        return Ok(Some(chunk.to_vec()));
+    }
+    let (mut out, mut referring) = (vec![*kind], Vec::new());
+    while !rest.is_empty() {
+        let Ok(mut bytes) = take_bytes(&mut rest) else { return Ok(None) };
+        let Some(row) = Row::parse(bytes, files) else { return Ok(None) };
+        if let Some(value) = row.inline_value().filter(|value| value.len() > max_inline_bytes) {
+            let (file, offset) = store(value)?;
+            referring.clear();
+            row.write_as_stored(&mut referring, file, offset);
+            bytes = &referring;
+        }
+        out.put_u32_le(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+        out.put_slice(bytes);
+    }
+    Ok(Some(out))
 }

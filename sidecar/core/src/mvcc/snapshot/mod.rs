@@ -39,7 +39,7 @@ mod read;
 mod restore;
 mod write;
 
-pub use expand::ExpandedChunk;
+pub use expand::{ExpandedChunk, with_stored_values};
 pub(super) use restore::restore;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

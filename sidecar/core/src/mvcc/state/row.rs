@@ -248,6 +248,13 @@ impl Row {
         self.packed().write_referring(out, file, offset);
     }
 
+    /// As [`Row::write_referring`], for a put whose value is in memory here.
+    pub(crate) fn write_as_stored(&self, out: &mut Vec<u8>, file: u64, offset: u32) {
+        let Unpacked { mark, key, meta, contents } = self.unpack();
+        let stored = packed::put(mark, key, meta, Contents::Stored(Descriptor::of(contents.inline())));
+        Packed(&stored).write_referring(out, file, offset);
+    }
+
     /// The length of [`Row::write_referring`].
     pub(crate) fn referring_len(&self) -> usize {
         self.packed().referring_len()

@@ -7,10 +7,7 @@ use crate::snapshot::SnapshotHeader;
 use crate::status::Shortage;
 use crate::types::{Index, MemberId};
 
-/// Largest part of the log that an active snapshot stream keeps, in bytes.
-const MAX_PINNED_BYTES: u64 = 256 << 20;
-
-/// The part of the log that an active snapshot stream keeps, because its receiver needs the entries after the snapshot next.
+/// The part of the log that is kept for the receiver of a snapshot, which needs the entries after it next.
 #[derive(Clone, Copy, Debug)]
 struct Pin {
     /// The index of the stream's snapshot.
@@ -36,6 +33,8 @@ pub(in crate::node) struct Space {
     /// The header of the newest snapshot file that a leader sent.
     received: Option<SnapshotHeader>,
     streams: BTreeMap<MemberId, Pin>,
+    /// The receivers that have their snapshot, and are fetching what was written during its transfer.
+    catching_up: BTreeMap<MemberId, Pin>,
 }
 
 impl Space {
@@ -104,7 +103,7 @@ impl Space {
 
     /// Adds the log between the last snapshot and the new one to what each active snapshot stream keeps.
     pub(in crate::node) fn log_grew(&mut self, log_bytes: u64) {
-        self.streams.values_mut().for_each(|pin| pin.bytes += log_bytes);
+        self.streams.values_mut().chain(self.catching_up.values_mut()).for_each(|pin| pin.bytes += log_bytes);
     }
 
     /// A leader's snapshot replaces the state, so the snapshot that was being taken does not count any more.
@@ -122,6 +121,7 @@ impl Space {
     }
 
     pub(in crate::node) fn stream_begins(&mut self, to: MemberId, snapshot: Index) {
+        self.catching_up.remove(&to);
         self.streams.insert(to, Pin { index: snapshot, bytes: 0 });
     }
 
@@ -131,19 +131,42 @@ impl Space {
     }
 
     /// Ends a stream, and gives the index of its snapshot.
-    pub(in crate::node) fn stream_ends(&mut self, to: MemberId) -> Option<Index> {
-        self.streams.remove(&to).map(|pin| pin.index)
+    pub(in crate::node) fn stream_ends(&mut self, to: MemberId, is_delivered: bool) -> Option<Index> {
+        let pin = self.streams.remove(&to)?;
+        self.catching_up.extend(is_delivered.then_some((to, pin)));
+        Some(pin.index)
+    }
+
+    /// Keeps no more for the receivers that have reached the newest snapshot, or that this member does not lead.
+    pub(in crate::node) fn follow_receivers(
+        &mut self,
+        snapshot: Index,
+        matched: impl Fn(MemberId) -> Option<Index>,
+    ) {
+        self.catching_up.retain(|member, pin| {
+            pin.index = matched(*member).map_or(snapshot, |index| index.max(pin.index));
+            pin.index < snapshot
+        });
     }
 
     /// How much of the log below the newest snapshot is kept: the entries above the index, and the newest ones up to so many
     /// bytes.
     ///
     /// On a full disk, nothing is kept for late followers: they get another snapshot.
-    pub(in crate::node) fn kept_log(&self, snapshot: Index, trailing_bytes: usize) -> (Index, usize) {
+    pub(in crate::node) fn kept_log(
+        &self,
+        snapshot: Index,
+        trailing_bytes: usize,
+        max_pinned_bytes: u64,
+    ) -> (Index, usize) {
         if self.shortage.disk {
             return (snapshot, 0);
         }
-        let pins = self.streams.values().filter(|pin| pin.bytes <= MAX_PINNED_BYTES);
+        let pins = self
+            .streams
+            .values()
+            .chain(self.catching_up.values())
+            .filter(|pin| pin.bytes <= max_pinned_bytes);
         (pins.map(|pin| pin.index).min().unwrap_or(snapshot).min(snapshot), trailing_bytes)
     }
 }
@@ -153,6 +176,7 @@ mod tests {
     use super::*;
     use crate::memory_pressure::Pressure;
 
+    const MAX_PINNED_BYTES: u64 = 1000;
     const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: Pressure::NONE };
 
     #[test]
@@ -204,13 +228,25 @@ mod tests {
         let mut space = Space::default();
         space.stream_begins(MemberId(2), Index(5));
         space.stream_begins(MemberId(3), Index(8));
-        assert_eq!(space.kept_log(Index(20), 7), (Index(5), 7));
-        assert_eq!(space.stream_ends(MemberId(2)), Some(Index(5)));
-        assert_eq!(space.kept_log(Index(20), 7), (Index(8), 7));
+        assert_eq!(space.kept_log(Index(20), 7, MAX_PINNED_BYTES), (Index(5), 7));
+        assert_eq!(space.stream_ends(MemberId(2), false), Some(Index(5)));
+        assert_eq!(space.kept_log(Index(20), 7, MAX_PINNED_BYTES), (Index(8), 7));
         space.log_grew(MAX_PINNED_BYTES);
-        assert_eq!(space.kept_log(Index(20), 7), (Index(8), 7));
+        assert_eq!(space.kept_log(Index(20), 7, MAX_PINNED_BYTES), (Index(8), 7));
         space.log_grew(1);
-        assert_eq!(space.kept_log(Index(20), 7), (Index(20), 7));
+        assert_eq!(space.kept_log(Index(20), 7, MAX_PINNED_BYTES), (Index(20), 7));
+    }
+
+    #[test]
+    fn the_log_is_kept_until_the_receiver_has_reached_the_newest_snapshot() {
+        let mut space = Space::default();
+        space.stream_begins(MemberId(2), Index(5));
+        space.stream_ends(MemberId(2), true);
+        let kept = [(20, 0), (20, 12), (20, 20), (30, 20)].map(|(snapshot, matched)| {
+            space.follow_receivers(Index(snapshot), |_| Some(Index(matched)));
+            space.kept_log(Index(snapshot), 7, MAX_PINNED_BYTES).0
+        });
+        assert_eq!(kept, [5, 12, 20, 30].map(Index));
     }
 
     #[test]
@@ -219,6 +255,6 @@ mod tests {
         space.stream_begins(MemberId(2), Index(5));
         assert!(space.short_of(FULL));
         assert!(!space.short_of(FULL), "it was full before");
-        assert_eq!(space.kept_log(Index(20), 7), (Index(20), 0));
+        assert_eq!(space.kept_log(Index(20), 7, MAX_PINNED_BYTES), (Index(20), 0));
     }
 }

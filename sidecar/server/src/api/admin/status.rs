@@ -44,6 +44,9 @@ pub(crate) async fn response(
         let failures = status.members.iter().map(|member| member.route.id);
         let failures = failures.map(|id| (id.0, metrics.peer_failures(id))).collect();
         of_node(&mut response, identity, &status, &failures);
+        if let Some(progress) = metrics.snapshot_progress() {
+            response.waiting_for = progress;
+        }
         response.writes_refused = alarms::writes_refused(&node).await.unwrap_or_default().to_owned();
     }
     response

@@ -23,7 +23,7 @@ impl ValueKeeper {
     pub(crate) fn start(wiring: ApplyWiring) -> std::io::Result<Self> {
         let (wake, woken) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("values".to_string()).spawn(move || {
-            let garbage = Garbage::new(wiring.snapshots.store().values().options().file_bytes);
+            let garbage = Garbage::new(*wiring.snapshots.store().values().options());
             let mut rounds = Rounds { wiring, garbage, copies: Copies::default() };
             while woken.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
                 rounds.next();
@@ -79,7 +79,7 @@ impl Rounds {
         let limit_bytes = if space.shortage().disk {
             0
         } else {
-            (space.quota_bytes() / 4).max(2 * values.options().file_bytes)
+            values.options().allowed_reader_bytes(values.used_bytes())
         };
         self.move_unsent_values(limit_bytes / 2);
         values.reclaim()?;

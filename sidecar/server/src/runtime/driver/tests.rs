@@ -48,6 +48,7 @@ fn joined(dir: &Path, own: &Route) -> Recovered {
         tick: std::time::Duration::from_millis(100),
         raise_level_after_ticks: 100,
         trailing_bytes: 1 << 20,
+        max_pinned_bytes: 256 << 20,
         is_arbiter: false,
         buffers: Buffers::FULL,
     };

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use outrigger_core::effects::SendSnapshot;
@@ -15,6 +15,7 @@ use outrigger_core::types::{Index, MemberId, Term};
 use outrigger_proto::v1::peer_client::PeerClient;
 use outrigger_proto::v1::{SnapshotChunk, SnapshotOffsetRequest, SnapshotTarget};
 use outrigger_storage::snapshot_store::{SnapshotId, Transfer};
+use outrigger_text::LogThrottle;
 use outrigger_tls::Expected;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -200,7 +201,7 @@ impl Job {
         mut offset: u64,
         chunks: mpsc::Sender<SnapshotChunk>,
     ) -> Result<u64, TransferError> {
-        let mut target = Some(target);
+        let (mut target, mut lines) = (Some(target), LogThrottle::for_progress());
         loop {
             let data = file.read(offset, CHUNK_BYTES).await?;
             let end = offset + data.len() as u64;
@@ -221,6 +222,10 @@ impl Job {
                 Err(_) => return Ok(offset),
             }
             self.local.metrics.etcd().sent_to(self.send.to).inc_by(end - offset);
+            if lines.admit(Instant::now()).is_some() {
+                let (sent_mib, total_mib) = (end >> 20, file.transfer().len >> 20);
+                tracing::info!(peer = %self.send.to, sent_mib, total_mib, "sending a snapshot");
+            }
             if last {
                 return Ok(end);
             }
@@ -276,11 +281,19 @@ impl SnapshotReceiver {
             return Err(Status::resource_exhausted("another snapshot is being received: resume later"));
         };
         let mut file = snapshots::receive(&self.snapshots, transfer_of(&target)).await.map_err(internal)?;
+        let mut lines = LogThrottle::for_progress();
         loop {
+            local.metrics.receiving_snapshot(file.offset(), target.total_bytes);
+            if lines.admit(Instant::now()).is_some() {
+                let (received_mib, total_mib) = (file.offset() >> 20, target.total_bytes >> 20);
+                tracing::info!(peer = %from, received_mib, total_mib, "receiving a snapshot");
+            }
+            file.log_ends_at(local.node.status().last);
             let message = std::mem::take(&mut chunk.message);
             local.metrics.etcd().received_from(from).inc_by(chunk.data.len() as u64);
             file = file.write(chunk.offset, chunk.data, chunk.checksum).await.map_err(internal)?;
             if file.offset() == target.total_bytes {
+                local.metrics.receiving_snapshot(target.total_bytes, target.total_bytes);
                 let node = local.node.clone();
                 // A task of its own: the file is complete, and counts even if the stream breaks during its check.
                 let end = tokio::spawn(async move {

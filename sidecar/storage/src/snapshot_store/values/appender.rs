@@ -10,7 +10,7 @@ use super::file::{OpenFile, Shared};
 use crate::fs::IoFailure;
 
 /// Offsets have 32 bits, and the last value may start just below this.
-const MAX_FILE_BYTES: u64 = 1 << 30;
+pub(super) const MAX_FILE_BYTES: u64 = 1 << 30;
 
 /// A value file as the keyspace and as this crate see it.
 #[derive(Clone, Debug)]
@@ -47,6 +47,10 @@ impl Table {
     /// Gives new files IDs above this one.
     pub(super) fn skip_ids(&self, id: u64) {
         self.last_id.fetch_max(id, Ordering::Relaxed);
+    }
+
+    pub(super) fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// The files, without keeping them in use.
@@ -99,7 +103,7 @@ impl Appender {
             table.unless_full(file.close())?;
             *current = None;
         }
-        let id = table.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let id = table.next_id();
         let entry = current.insert(table.add(table.unless_full(OpenFile::create(&table.shared, id))?));
         let offset = table.unless_full(entry.file.append(value, MAX_FILE_BYTES))??;
         Some(Place::new(Arc::clone(&entry.handle), offset))

@@ -108,6 +108,8 @@ pub(super) struct OpenFile {
     is_damaged: AtomicBool,
     /// The file was deleted although readers of compacted versions still refer to it.
     is_revoked: AtomicBool,
+    /// The file was emptied to make room for a received snapshot.
+    is_given_up: AtomicBool,
     was_counted: AtomicBool,
     /// The length that snapshots refer to. Later values are also in the WAL, or in a self-contained snapshot.
     listed_bytes: AtomicU64,
@@ -126,6 +128,7 @@ impl OpenFile {
             usable_bytes: len,
             is_damaged: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
+            is_given_up: AtomicBool::new(false),
             was_counted: AtomicBool::new(false),
             listed_bytes: AtomicU64::new(0),
         }
@@ -203,9 +206,30 @@ impl OpenFile {
     /// Frees the file's space, which a deletion alone does not while the file is open.
     pub(super) fn revoke(&self) -> Result<(), IoFailure> {
         self.is_revoked.store(true, Ordering::SeqCst);
-        let truncated = self.shared.fs.open(&self.path, OpenMode::ReadWrite).and_then(|file| file.set_len(0));
+        let truncated = self.truncate();
         self.delete()?;
         truncated
+    }
+
+    /// A file with values that only the WAL also has must stay, because a failed read of those ends the member.
+    pub(super) fn can_be_given_up(&self) -> bool {
+        !self.is_given_up.load(Ordering::Relaxed)
+            && self.listed_bytes.load(Ordering::Relaxed) >= self.len().min(self.usable_bytes)
+    }
+
+    /// Frees the file's space. Its values are repaired like damaged ones if they are needed after all, but the disk is not to blame.
+    pub(super) fn give_up(&self) -> Result<(), IoFailure> {
+        for flag in [&self.was_counted, &self.is_given_up, &self.is_damaged] {
+            flag.store(true, Ordering::Relaxed);
+        }
+        self.truncate()
+    }
+
+    fn truncate(&self) -> Result<(), IoFailure> {
+        self.shared
+            .fs
+            .open(&self.path, OpenMode::ReadWrite)
+            .and_then(|file| file.set_len(0))
             .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
             .naming("truncate", &self.path)
     }

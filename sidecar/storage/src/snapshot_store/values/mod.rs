@@ -12,6 +12,7 @@ mod options;
 mod pins;
 mod prepare;
 mod reads;
+mod received;
 mod repair;
 mod scan;
 mod scratch;
@@ -37,6 +38,7 @@ use file::{OpenFile, Shared};
 pub use options::{MAX_INLINE_BYTES, ValueOptions};
 use pins::Pins;
 use reads::Reads;
+pub(super) use received::ReceivedFiles;
 pub use repair::Peers;
 pub use scan::ValueScan;
 pub(super) use scratch::Scratch;
@@ -89,6 +91,9 @@ pub struct ValueLog {
     absent: Entry,
     /// Keeps the files of the snapshot that is being written until it pins them: a repair may move their last value meanwhile.
     prepared: Mutex<Option<(ValueList, Vec<Arc<ValueFile>>)>>,
+    /// Has a further reference for each stream that may give up files.
+    replacements: Arc<()>,
+    restores: AtomicU64,
 }
 
 impl ValueStore for ValueLog {
@@ -126,6 +131,8 @@ impl ValueLog {
             pinned: Mutex::default(),
             pins: Mutex::default(),
             prepared: Mutex::default(),
+            replacements: Arc::default(),
+            restores: AtomicU64::new(0),
         }
     }
 

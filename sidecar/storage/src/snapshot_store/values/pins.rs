@@ -53,6 +53,13 @@ impl ValueLog {
         files
     }
 
+    /// The size of all files but those that only readers keep.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        let kept = self.kept_by_readers();
+        self.table.files().iter().filter(|file| !kept.contains(&file.id)).map(|file| file.len()).sum()
+    }
+
     /// Moves a reader's value to another file, unless it is damaged or the disk is full.
     pub fn move_value(&self, value: StoredValue<'_>) {
         if let Some(place) =

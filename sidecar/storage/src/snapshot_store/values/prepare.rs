@@ -31,7 +31,7 @@ impl ValueLog {
             return Ok(ValueList::default());
         }
         let mut usage = self.usage(view);
-        let victims = victims::choose(usage.values().copied().collect(), self.options().file_bytes);
+        let victims = victims::choose(usage.values().copied().collect(), self.options());
         victims.iter().for_each(|id| self.close(*id));
         if victims.iter().any(|id| usage.get(id).is_some_and(|file| file.live_values > 0)) && may_move()? {
             self.empty(view, &victims, &mut make_room, go_on)?;

@@ -64,6 +64,7 @@ impl ValueLog {
 
     /// Notes whether the state that was just restored has rows without values.
     pub fn restored(&self) {
+        self.restores.fetch_add(1, Ordering::Relaxed);
         self.absent.file.set_damaged(self.has_absent_values());
     }
 

@@ -1,3 +1,4 @@
+mod received;
 mod repair;
 mod scan;
 

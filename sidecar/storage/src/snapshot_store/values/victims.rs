@@ -1,5 +1,7 @@
 //! Which value files are rewritten before a snapshot, so that they can be deleted after it.
 
+use super::ValueOptions;
+
 /// Small files are merged once there are more than this. Each restart leaves up to two.
 const MAX_SMALL_FILES: usize = 16;
 /// About the most values that one snapshot moves, which bounds the memory to list them.
@@ -20,17 +22,31 @@ pub(super) struct Usage {
 
 /// The files to empty, cheapest first.
 ///
-/// These are the files that are less than two thirds live, so the files take at most 1.5 × their live bytes, and freeing a byte rewrites at most two.
+/// These are the files with more than their share of the allowed garbage.
 /// Damaged files are emptied too, which finds and repairs their other damage.
-pub(super) fn choose(mut files: Vec<Usage>, file_bytes: u64) -> Vec<u64> {
+pub(super) fn choose(mut files: Vec<Usage>, options: &ValueOptions) -> Vec<u64> {
+    let file_bytes = options.file_bytes;
+    // With fewer bytes, the rounding of the allowed garbage would decide.
+    let live_bytes = files.iter().map(|file| file.live_bytes).sum::<u64>().next_multiple_of(16).max(16);
+    let allowed_bytes = u128::from(options.allowed_garbage_bytes(live_bytes));
+    let is_sparse = |file: &Usage| {
+        u128::from(file.len.saturating_sub(file.live_bytes)) * u128::from(live_bytes)
+            > u128::from(file.live_bytes) * allowed_bytes
+    };
     let is_small = |file: &Usage| !file.is_open && file.live_bytes > 0 && file.len < file_bytes / 8;
     let merges = files.iter().filter(|file| is_small(file)).count() > MAX_SMALL_FILES;
     files.retain(|file| {
         // An open file also has values that are newer than the snapshot.
         let is_worthwhile = !file.is_open || file.len.saturating_sub(file.live_bytes) > file_bytes / 4;
-        file.is_damaged || (is_worthwhile && file.live_bytes * 3 < file.len * 2) || (merges && is_small(file))
+        file.is_damaged || (is_worthwhile && is_sparse(file)) || (merges && is_small(file))
     });
     files.sort_by_key(|file| file.live_bytes);
+    let mut bytes = 0;
+    files.retain(|file| {
+        let has_room = file.is_damaged || bytes < options.max_moved_bytes();
+        bytes += file.live_bytes;
+        has_room
+    });
     let mut values = 0;
     let fits = |file: &&Usage| {
         let has_room = values < MAX_MOVED_VALUES;
@@ -43,6 +59,26 @@ pub(super) fn choose(mut files: Vec<Usage>, file_bytes: u64) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn choose(files: Vec<Usage>, file_bytes: u64) -> Vec<u64> {
+        super::choose(files, &ValueOptions { file_bytes, ..ValueOptions::default() })
+    }
+
+    #[test]
+    fn files_with_any_spread_of_garbage_end_near_the_quota_in_bounded_steps() {
+        let options = ValueOptions { file_bytes: 1000, quota_bytes: 128_000, ..ValueOptions::default() };
+        for live_bytes in [300, 670, 800, 900, 945] {
+            let mut files: Vec<_> =
+                (0..128_000 / live_bytes).map(|id| closed(id, 1000, live_bytes)).collect();
+            while let victims @ [_, ..] = &super::choose(files.clone(), &options)[..] {
+                assert!(victims.len() as u64 * live_bytes < 5000, "{victims:?}");
+                victims.iter().for_each(|id| files[*id as usize].len = live_bytes);
+            }
+            let bytes: u64 = files.iter().map(|file| file.len).sum();
+            assert!(bytes <= 136_000, "{bytes} bytes with {live_bytes} in each file");
+            assert!(bytes + options.allowed_reader_bytes(bytes) <= 144_000);
+        }
+    }
 
     fn closed(id: u64, len: u64, live_bytes: u64) -> Usage {
         Usage { id, len, live_values: 1, live_bytes, ..Usage::default() }
