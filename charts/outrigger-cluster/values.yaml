@@ -10,7 +10,7 @@ replicas: 3
 quota: 512Mi
 # spec.consensus.compaction. The default keeps one hour of history.
 compaction: {}
-# spec.storage. The size must be at least 4 × quota + 512Mi.
+# spec.storage. The size must be at least 1.25 × quota + 2Gi, or 4 × quota + 512Mi if that is less.
 # storageClassName defaults to global.defaultStorageClass, and then to global.storageClass.
 storage:
   size: 4Gi

@@ -118,10 +118,10 @@ pub(super) fn rule_within(least: u64, most: Option<u64>) -> String {
 /// A CEL rule: `field` is at least the sum of `fixed` bytes and of each of `terms` times its factor.
 ///
 /// It passes if one of the fields is not a quantity, because that field's own rule reports it.
-pub(super) fn rule_at_least(field: &str, terms: &[(u8, &str)], fixed: u64) -> String {
+pub(super) fn rule_at_least(field: &str, terms: &[(f64, &str)], fixed: u64) -> String {
     let fields = std::iter::once(field).chain(terms.iter().map(|(_, term)| *term));
     let invalid: String = fields.map(|field| format!("!{} || ", is_valid(field))).collect();
-    let sum: String = terms.iter().map(|(factor, term)| format!("{factor}.0 * {} + ", value(term))).collect();
+    let sum: String = terms.iter().map(|(factor, term)| format!("{factor:?} * {} + ", value(term))).collect();
     format!("{invalid}{} + 0.5 > {sum}{fixed}.0", value(field))
 }
 

@@ -134,12 +134,12 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.replicas must be 1, 3, 5, 7 or 9: an even number of voters tolerates no more failures than the odd number below it. For 2, 4, 6 or 8, add `arbiter: {}` to the spec")
         .field_path(".replicas")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new(quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota")], 512 << 20))
-        .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 512Mi: the WAL, two snapshots and one being received share the volume")
+    validation = Rule::new(volume_rule(&[]))
+        .message("spec.storage.size (4Gi if not given) must be at least 1.25 × spec.consensus.quota + 2Gi, or 4 × spec.consensus.quota + 512Mi if that is less: the values, the WAL and the snapshots share the volume")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
-    validation = Rule::new(format!("!has(self.application) || {}", quantity::rule_at_least("self.storage.size", &[(4, "self.consensus.quota"), (12, "self.application.limit")], 512 << 20)))
-        .message("spec.storage.size (4Gi if not given) must be at least 4 × spec.consensus.quota + 12 × spec.application.limit + 512Mi: each snapshot has the application's state, too")
+    validation = Rule::new(format!("!has(self.application) || {}", volume_rule(&[(12.0, "self.application.limit")])))
+        .message("spec.storage.size (4Gi if not given) must be at least 12 × spec.application.limit more than the quota needs (1.25 × spec.consensus.quota + 2Gi, or 4 × spec.consensus.quota + 512Mi if that is less): each snapshot has the application's state, too")
         .field_path(".storage.size")
         .reason(Reason::FieldValueInvalid),
     validation = Rule::new(format!("!has(self.sidecar.resources) || !has(self.sidecar.resources.limits) || !has(self.sidecar.resources.limits.memory) || {}", quantity::rule_at_least("self.sidecar.resources.limits.memory", &[], outrigger_settings::memory::MIN_LIMIT_BYTES)))
@@ -503,4 +503,16 @@ fn default_unhealthy_after() -> String {
 }
 fn empty_object() -> serde_json::Value {
     serde_json::Value::Object(serde_json::Map::new())
+}
+
+/// A CEL rule: the volume holds the quota and `others`. A large quota is mostly values, which are on the volume once, and keys are in every snapshot.
+fn volume_rule(others: &[(f64, &str)]) -> String {
+    let holds = |factor, fixed| {
+        quantity::rule_at_least(
+            "self.storage.size",
+            &[&[(factor, "self.consensus.quota")], others].concat(),
+            fixed,
+        )
+    };
+    format!("{} || {}", holds(1.25, 2 << 30), holds(4.0, 512 << 20))
 }

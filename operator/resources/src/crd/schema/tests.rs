@@ -70,6 +70,12 @@ fn every_rule_names_its_field_and_what_stands_there() {
         (json!({"storage": {"size": "64.1Ti"}}), "spec.storage.size", "at most 64Ti", "64.1Ti"),
         (json!({"storage": {"size": true}}), "spec.storage.size", "whole number or a string", "true"),
         (json!({"storage": {"size": "2Gi"}}), "spec.storage.size", "4 × spec.consensus.quota + 512Mi", "2Gi"),
+        (
+            json!({"storage": {"size": "59.4Gi"}, "consensus": {"quota": "46Gi"}}),
+            "spec.storage.size",
+            "1.25 × spec.consensus.quota + 2Gi",
+            "59.4Gi",
+        ),
         (json!({"consensus": {"quota": "1Mi"}}), "spec.consensus.quota", "16Mi to 64Gi", "1Mi"),
         (
             json!({"consensus": {"electionTimeout": "soon"}}),
@@ -104,6 +110,14 @@ fn every_rule_names_its_field_and_what_stands_there() {
         assert!(found[0].starts_with(&format!("{field}: ")), "{spec} gave {found:?}");
         assert!(found[0].contains(rule), "{spec} gave {found:?}");
         assert!(found[0].contains(value), "{spec} gave {found:?}");
+    }
+}
+
+#[test]
+fn a_volume_of_either_minimum_is_accepted() {
+    for (quota, size) in [("16Mi", "576Mi"), ("512Mi", "2560Mi"), ("1Gi", "3328Mi"), ("46Gi", "59.5Gi")] {
+        let found = violations(&json!({"storage": {"size": size}, "consensus": {"quota": quota}}));
+        assert!(found.is_empty(), "{found:?}");
     }
 }
 
