@@ -4,18 +4,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
-use outrigger_tests::attacks::report;
+use anyhow::{Context as _, Result, ensure};
+use outrigger_tests::attacks::{WITHIN, report};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
+use outrigger_tests::etcd_wire::DeleteRangeRequest;
 
 use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, caught_up, delete_and_compact};
 
 const QUOTA_BYTES: u64 = 192 << 20;
 /// 4 × quota + 512Mi, where the constant is eight WAL segments.
 const MINIMUM_BYTES: u64 = 4 * QUOTA_BYTES + 8 * (6 << 20);
-/// 1.25 × quota, and only half of the 2Gi: the rest is for keys, and for the WAL of a transfer.
-const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
+/// 1.25 × quota + 2Gi, in the same segments.
+const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 32 * (6 << 20);
+/// Stands for a far larger quota, beside which the 2Gi are little. Two full states do not fit.
+const TIGHT_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
 const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10 };
 const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0 };
 const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
@@ -92,6 +95,21 @@ impl Fixture {
         delete_and_compact(&mut client, "probe", "").await
     }
 
+    /// Fails if a refusal of the delete or the compaction does not end by itself.
+    async fn delete_all(&self) -> Result<()> {
+        let delete = async |key: &'static str, end: &'static str| {
+            let mut client = self.cluster.member(0)?.etcd()?;
+            let request = DeleteRangeRequest { key: key.into(), range_end: end.into(), ..<_>::default() };
+            let header = client.delete(request, WITHIN).await?.header.context("no header")?;
+            anyhow::Ok(header.revision)
+        };
+        self.cluster.seen("a delete", async || delete("00", "16").await).await?;
+        // A compaction keeps the tombstones of its own revision.
+        let revision = self.cluster.seen("a delete", async || delete("probe", "").await).await?;
+        let compact = async || Ok(self.cluster.member(0)?.etcd()?.compact(revision, WITHIN).await?);
+        self.cluster.seen("a compaction", compact).await.map(drop)
+    }
+
     /// Replaces the keys below the prefix while a follower is down, until it needs a snapshot. Returns that follower.
     async fn install_at_the_quota(&mut self, prefix: &'static str) -> Result<usize> {
         let follower = if self.cluster.leader().await? == 2 { 1 } else { 2 };
@@ -130,7 +148,7 @@ async fn the_minimum_volume_holds_a_quota_of_values_their_garbage_and_an_install
         Ok(())
     };
     test.cluster.seen("dense value files", are_dense).await?;
-    // The running members now rewrite every file at once, and the follower has no room for both states.
+    // The running members now rewrite every file at once.
     let follower = test.install_at_the_quota("09").await?;
     let in_memory = test.cluster.status(follower).await?.keyspace_memory_bytes;
     ensure!(in_memory < QUOTA_BYTES / 64, "{in_memory} bytes did not fit on the volume");
@@ -142,18 +160,28 @@ async fn the_minimum_volume_holds_a_quota_of_values_their_garbage_and_an_install
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_without_room_for_two_states_installs_a_snapshot() -> Result<()> {
+    let mut test = Fixture::start(3, TIGHT_BYTES, VALUES).await?;
+    test.fill_to(QUOTA_BYTES).await?;
+    let follower = test.install_at_the_quota("09").await?;
+    let in_memory = test.cluster.status(follower).await?.keyspace_memory_bytes;
+    ensure!(in_memory < QUOTA_BYTES / 64, "{in_memory} bytes did not fit on the volume");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_fill_the_volume_before_the_quota_can_be_replaced_and_installed() -> Result<()> {
-    let mut test = Fixture::start(3, LARGE_QUOTA_MINIMUM_BYTES, KEYS).await?;
+    let mut test = Fixture::start(3, TIGHT_BYTES, KEYS).await?;
     test.fill_to(QUOTA_BYTES / 4).await?;
     let follower = if test.cluster.leader().await? == 2 { 1 } else { 2 };
     let last = test.cluster.status(follower).await?.last_index;
     test.cluster.kill(follower)?;
     while test.cluster.leader_status().await?.first_index <= last + 2 {
-        test.delete_below("16").await?;
+        test.delete_all().await?;
         test.fill_to(QUOTA_BYTES / 4).await?;
     }
     test.cluster.spawn(follower)?;
-    test.delete_below("16").await?;
+    test.delete_all().await?;
     test.cluster.put(0, "probe", "").await?;
     caught_up(&test.cluster, follower).await
 }
