@@ -133,7 +133,8 @@ impl Space {
     /// Ends a stream, and gives the index of its snapshot.
     pub(in crate::node) fn stream_ends(&mut self, to: MemberId, is_delivered: bool) -> Option<Index> {
         let pin = self.streams.remove(&to)?;
-        self.catching_up.extend(is_delivered.then_some((to, pin)));
+        // Without a later snapshot, the log after the receiver's is there anyway.
+        self.catching_up.extend((is_delivered && pin.bytes > 0).then_some((to, pin)));
         Some(pin.index)
     }
 
@@ -241,6 +242,7 @@ mod tests {
     fn the_log_is_kept_until_the_receiver_has_reached_the_newest_snapshot() {
         let mut space = Space::default();
         space.stream_begins(MemberId(2), Index(5));
+        space.log_grew(1);
         space.stream_ends(MemberId(2), true);
         let kept = [(20, 0), (20, 12), (20, 20), (30, 20)].map(|(snapshot, matched)| {
             space.follow_receivers(Index(snapshot), |_| Some(Index(matched)));
