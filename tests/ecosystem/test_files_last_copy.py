@@ -32,7 +32,7 @@ def another(hosts, number=2, **replacements):
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("deleted", ["state/", "head", ""], ids=["contents", "head", "all"])
+@pytest.mark.parametrize("deleted", ["t", "head", ""], ids=["contents", "head", "all"])
 def test_a_leader_stores_its_files_again_when_their_keys_are_deleted(start, deleted):
     hosts, host = start()
     client = Client(hosts.leader()).do(write("a"))
@@ -164,7 +164,7 @@ def test_format_1_is_converted_only_when_no_earlier_wrapper_is_a_candidate_and_s
     assert head(hosts)["format"] == 1 and not new.program_pid()
 
     stop(old)
-    until("the conversion to begin", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}state/"), range_end=b64(f"{PREFIX}state0"), count_only=True).get("count"))
+    until("the conversion to begin", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}t"), range_end=b64(f"{PREFIX}u"), count_only=True).get("count"))
     new.kill()
     hosts.outrigger("del", "--prefix", "job/")
     assert (hosts.export() / "big").read_bytes() == big

@@ -196,7 +196,7 @@ fn make_empty_dir(draft: &mut Draft, volume: &str) {
 
 fn note_files(draft: &mut Draft, workload: &Value, volume: &str, awaits_import: bool) {
     draft.notes.push(format!(
-        "the volume {volume} is stored in the cluster. The default quota holds 150 MiB of files and the limit is 2 GiB, a memory limit of the container \
+        "the volume {volume} is stored in the cluster. The default quota holds 220 MiB of files and the limit is 25 GiB, a memory limit of the container \
          must rise by 64Mi, and the nodes need Linux 5.8 or later, without gVisor (docs/guides/singleton-files.md)"
     ));
     let mut mounts = items(workload, "/spec/template/spec/containers")

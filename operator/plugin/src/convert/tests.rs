@@ -108,7 +108,7 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
     let converted = run(APP, "-n shop -- /notes").unwrap();
     let notes = [
         "container logs",
-        "150 MiB",
+        "220 MiB",
         "directory db",
         "spec.sessionAffinity",
         "delete the old one",
@@ -172,7 +172,7 @@ fn a_worker_needs_no_port_and_gets_no_advice_about_clients() {
         &[
             "db-ha",
             "RetentionPolicy",
-            "150 MiB",
+            "220 MiB",
             "waits for its files",
             "remove the StatefulSet",
             "PVC data-db-0",
@@ -198,7 +198,7 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
         &[
             "db-ha, because the StatefulSet db has",
             "persistentVolumeClaimRetentionPolicy",
-            "150 MiB",
+            "220 MiB",
             "no Service",
             "its own pod's IP",
             "remove the StatefulSet db",

@@ -8,13 +8,13 @@
 //! | `head` | [`Head`], as JSON |
 //! | `import` | Empty. It exists, with a lease, while an import runs |
 //! | `owner` | On Kubernetes, the mark of the RaftCluster that has stored, imported or accepted the files |
-//! | `state/GENERATION/chunk/FILE/INDEX/CUT` | A [record](crate::record) with 128 KiB of a file. Index 0 has its entry too |
-//! | `state/GENERATION/log/CUT/PART` | A record with the small changes of a cut |
+//! | `t` GENERATION FILE INDEX CUT | A [record](crate::record) with 128 KiB of a file. Index 0 has its entry too |
+//! | `t` GENERATION `~` CUT PART | A record with the small changes of a cut |
 //! | `versions` | The latest versions of the program, as JSON |
 //!
 //! The state is the latest version of each chunk, followed by those changes of the log that are later than that version. An import writes
-//! a new *generation*, which shares no key with the previous one. The numbers are hexadecimal and of fixed width, so a range read returns
-//! the head, the chunks and the log in that order.
+//! a new *generation*, which shares no key with the previous one. Every member keeps all names in memory, so the numbers are written in base 64 without
+//! separators. They have fixed widths, so a range read returns the head, the chunks and the log in that order.
 
 use outrigger_settings::singleton::ELECTION;
 use ring::digest::{Context, SHA256};
@@ -30,6 +30,13 @@ pub const BLOCK_BYTES: u64 = 4 << 10;
 pub const CHUNK_BYTES: u64 = 128 << 10;
 /// What the quota counts for a key beside its value: the name, and 80 bytes for the version.
 pub(crate) const KEY_BYTES: u64 = 180;
+/// In ascending order.
+const DIGITS: &[u8; 64] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ_abcdefghijklmnopqrstuvwxyz~";
+/// The digits of a generation, and of a file, an index and a cut. With them, a chunk's name in a RaftCluster has 44 bytes.
+const GENERATION_WIDTH: usize = 3;
+const CHUNK_WIDTHS: [usize; 3] = [7, 4, 7];
+/// Those of a cut and a part.
+const LOG_WIDTHS: [usize; 2] = [7, 4];
 
 /// Why the keys are no state.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,21 +120,21 @@ impl Keys {
     /// What the keys of a generation begin with.
     #[must_use]
     pub fn generation(&self, generation: u64) -> String {
-        format!("{}state/{generation:08x}/", self.prefix)
+        format!("{}t{}", self.prefix, digits([generation], [GENERATION_WIDTH]))
     }
 
     /// The first name of any generation's keys, including those of format 1, and the first name after them.
     pub(crate) fn generations(&self) -> [String; 2] {
-        [format!("{}slots/", self.prefix), format!("{}state0", self.prefix)]
+        [format!("{}slots/", self.prefix), format!("{}u", self.prefix)]
     }
 
     pub(crate) fn name(&self, generation: u64, key: Key) -> String {
         let prefix = self.generation(generation);
         match key {
             Key::Chunk { chunk: ChunkId { file, index }, cut } => {
-                format!("{prefix}chunk/{file:012x}/{index:08x}/{cut:012x}")
+                format!("{prefix}{}", digits([file, index, cut], CHUNK_WIDTHS))
             }
-            Key::Log { cut, part } => format!("{prefix}log/{cut:012x}/{part:06x}"),
+            Key::Log { cut, part } => format!("{prefix}~{}", digits([cut, part], LOG_WIDTHS)),
         }
     }
 }
@@ -184,15 +191,11 @@ pub(crate) enum Key {
 impl Key {
     /// Reads what follows the generation's prefix.
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        let parts: Vec<&str> = str::from_utf8(text).ok()?.split('/').collect();
-        match *parts {
-            ["chunk", file, index, cut] => {
-                let chunk = ChunkId { file: hex(file, 12)?, index: hex(index, 8)? };
-                Some(Self::Chunk { chunk, cut: hex(cut, 12)? })
-            }
-            ["log", cut, part] => Some(Self::Log { cut: hex(cut, 12)?, part: hex(part, 6)? }),
-            _ => None,
+        if let Some([cut, part]) = text.strip_prefix(b"~").and_then(|rest| numbers(rest, LOG_WIDTHS)) {
+            return Some(Self::Log { cut, part });
         }
+        numbers(text, CHUNK_WIDTHS)
+            .map(|[file, index, cut]| Self::Chunk { chunk: ChunkId { file, index }, cut })
     }
 
     pub(crate) const fn cut(self) -> u64 {
@@ -201,8 +204,22 @@ impl Key {
     }
 }
 
-pub(crate) fn hex(text: &str, width: usize) -> Option<u64> {
-    u64::from_str_radix(text, 16).ok().filter(|_| text.len() == width)
+fn digits<const N: usize>(numbers: [u64; N], widths: [usize; N]) -> String {
+    let places = numbers
+        .into_iter()
+        .zip(widths)
+        .flat_map(|(number, width)| (0..width).rev().map(move |place| number >> (6 * place)));
+    places.filter_map(|value| DIGITS.get(value as usize % 64).copied().map(char::from)).collect()
+}
+
+fn numbers<const N: usize>(mut text: &[u8], widths: [usize; N]) -> Option<[u64; N]> {
+    let mut numbers = [0; N];
+    for (number, width) in numbers.iter_mut().zip(widths) {
+        for digit in text.split_off(..width)? {
+            *number = *number << 6 | DIGITS.binary_search(digit).ok()? as u64;
+        }
+    }
+    text.is_empty().then_some(numbers)
 }
 
 /// What the writer remembers about a key that is part of the state.

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 use ring::digest::{SHA256, digest};
 
-use crate::layout::{Head, LoadError, hex};
+use crate::layout::{Head, LoadError};
 use crate::record::{Entry, Kind, Name, Patch, ROOT};
 
 /// The limit of format 1.
@@ -128,6 +128,10 @@ fn decode(file: u64, mut bytes: &[u8]) -> Option<File> {
     let length = u32::from_be_bytes(take(&mut bytes)?);
     let (path, target) = bytes.split_at_checked(length as usize)?;
     Some(File { path: path.to_vec(), entry: Entry { target: target.to_vec(), ..entry }, block_size })
+}
+
+fn hex(text: &str, width: usize) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok().filter(|_| text.len() == width)
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

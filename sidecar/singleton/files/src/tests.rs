@@ -364,3 +364,22 @@ fn a_repeated_transaction_is_recognized_by_its_head() {
     assert_ne!(begin(&mut writer), first);
     assert_eq!(writer.failed(&first, 9), Err(Superseded));
 }
+
+#[test]
+fn the_names_of_chunks_are_short_and_in_order() {
+    let keys = Keys::of(outrigger_settings::singleton::ELECTION);
+    let chunk = |file: u64, index: u64| layout::Key::Chunk { chunk: ChunkId { file, index }, cut: 1 << 41 };
+    let all = [
+        chunk(9, 0),
+        chunk(9, MAX_SIZE / CHUNK_BYTES),
+        chunk(36, 0),
+        chunk(1 << 41, 0),
+        layout::Key::Log { cut: 0, part: 63 },
+    ];
+    let names = all.map(|key| keys.name(63, key));
+    assert!(names.is_sorted() && names[4] < keys.generation(64) && names[0].len() == 44, "{names:?}");
+    assert_eq!(
+        names.map(|name| layout::Key::parse(&name.as_bytes()[keys.generation(63).len()..])),
+        all.map(Some)
+    );
+}

@@ -128,9 +128,9 @@ impl Status {
                  hour, so a failover could lose such a change: write it normally, or ignore it"
             )
         });
-        let crowded = (needed > quota / 3).then(|| {
+        let crowded = (needed > quota / 20 * 9).then(|| {
             format!(
-                "the files take over a third of the quota of {} MiB, which must also hold a second copy during a VACUUM, and the history: \
+                "the files take over 45 % of the quota of {} MiB, which must also hold a second copy during a VACUUM: \
                  raise spec.consensus.quota (--quota-bytes)",
                 quota >> 20
             )

@@ -185,9 +185,10 @@ pub(crate) async fn pause_after(failure: Failure, on_failure: OnFailure<'_>) -> 
     Ok(())
 }
 
-/// The keys with a prefix that ends with a slash.
+/// The keys with a prefix, which ends with an ASCII character.
 pub(crate) fn below(prefix: &str) -> pb::RangeRequest {
-    let end = format!("{}0", prefix.strip_suffix('/').unwrap_or(prefix));
+    let mut end = prefix.as_bytes().to_vec();
+    end.last_mut().into_iter().for_each(|last| *last += 1);
     pb::RangeRequest { key: prefix.to_owned().into(), range_end: end.into(), ..Default::default() }
 }
 

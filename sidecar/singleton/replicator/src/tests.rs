@@ -152,8 +152,8 @@ async fn a_standby_takes_over_with_the_leaders_files_whatever_has_happened_to_it
             stored = state(&roots[leader]);
             if rng.random_bool(0.5) {
                 // The leader dies before this is stored, or in the middle of storing it.
-                fs::write(roots[leader].join("lost"), random_bytes(&mut rng, 1 << 21)).unwrap();
                 drop(change(&roots[leader], &mut rng));
+                fs::write(roots[leader].join("lost"), random_bytes(&mut rng, 1 << 21)).unwrap();
                 keyspace.until_first_chunk(replicator.store_changes(false)).await;
             }
             drop(replicator);
