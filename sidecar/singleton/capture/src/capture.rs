@@ -48,7 +48,7 @@ pub struct Capture {
     pub tree: Tree,
     /// The staged bytes.
     spool: FileSpool,
-    monitor: Arc<Monitor>,
+    pub(crate) monitor: Arc<Monitor>,
     namespace: Namespace,
     /// What must be read in the next round.
     doubts: Table<u64, Doubt>,

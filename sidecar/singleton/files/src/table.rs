@@ -301,7 +301,8 @@ pub(crate) mod tests {
         fn write(&self, bytes: &[u8]) -> Option<Extent> {
             let mut pages = self.0.lock().unwrap();
             pages.push(Some(bytes.to_vec()));
-            (pages.len() % 7 > 0).then_some(Extent { offset: pages.len() as u64 - 1, length: bytes.len() })
+            (!pages.len().is_multiple_of(7))
+                .then_some(Extent { offset: pages.len() as u64 - 1, length: bytes.len() })
         }
 
         fn read(&self, extent: Extent) -> Vec<u8> {

@@ -73,7 +73,11 @@ impl Keeper {
             cache_bytes: random.pick(&CACHE_BYTES).copied().unwrap_or_default(),
             max_inline_bytes: random.pick(&MAX_INLINE_BYTES).copied().unwrap_or_default(),
             // With the small quota, snapshots are unpacked as they arrive, and little garbage may stay.
-            quota_bytes: if (world.schedule.seed ^ u64::from(incarnation)) % 2 == 0 { u64::MAX } else { 0 },
+            quota_bytes: if (world.schedule.seed ^ u64::from(incarnation)).is_multiple_of(2) {
+                u64::MAX
+            } else {
+                0
+            },
             read_timeout: None,
             fail,
         };

@@ -76,7 +76,8 @@ impl Loader {
         }
         stale.iter().for_each(|chunks| loader.make_stale(chunks));
         loader.stale = stale;
-        while let Some(record) = loader.tree.log.pop_back_if(|record| record.cut >= loader.log_from) {
+        let kept = loader.tree.log.partition_point(|record| record.cut < loader.log_from);
+        for record in loader.tree.log.split_off(kept).into_iter().rev() {
             loader.tree.log_bytes -= record.bytes;
             loader.tree.count_out(record);
         }
