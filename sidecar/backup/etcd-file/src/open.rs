@@ -13,7 +13,10 @@ use rustix::fs::FallocateFlags;
 
 use super::errors::{FileError, Problem};
 use super::unpack::{Compression, Unpacker, head};
-use super::{CHECKSUM_BYTES, LOG_TARGET, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
+use super::{CHECKSUM_BYTES, MAX_QUOTA_BYTES, SECTOR_BYTES, longest};
+
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::etcd_file::open";
 
 /// The first bytes of a file that age has encrypted. Importing them from `outrigger-backup` would make the server wait for that crate.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";

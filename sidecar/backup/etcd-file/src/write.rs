@@ -21,9 +21,12 @@ use super::draft::{Draft, has_ample_room};
 use super::errors::HandOutError;
 use super::rehearsal::Pass;
 use super::{
-    APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES,
-    LOG_TARGET, META, METADATA, OTHERS, OWN, StoredLease, TAKEN, revision_key,
+    APP_COMMANDS, APP_STATE, APP_STATE_AT, COMPACTED, COMPACTION_BEGUN, FILE_VERSION, KEYS, LEASES, META,
+    METADATA, OTHERS, OWN, StoredLease, TAKEN, revision_key,
 };
+
+/// The name that `--log-level` directives use for this module.
+const LOG_TARGET: &str = "outrigger_sidecar::etcd_file::write";
 
 /// What the fields of a pair take beside its key and value, at most.
 const FIELDS_BYTES: usize = 64;

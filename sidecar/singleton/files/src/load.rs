@@ -12,7 +12,7 @@ use crate::cut::Cut;
 use crate::hashes::Hashes;
 use crate::layout::{CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, LoadError, Stored};
 use crate::legacy;
-use crate::names::Names;
+use crate::names::{Difference, Names};
 use crate::record::{Entry, Patch, Record};
 use crate::table::Table;
 use crate::tree::{MAX_SIZE, Tree};
@@ -29,19 +29,6 @@ pub struct Loaded {
     pub cleanup: Cut,
     /// How it differs from the state that the loader began with.
     pub difference: Difference,
-}
-
-/// What a loader has changed, beside its patches.
-#[derive(Debug, Default)]
-pub struct Difference {
-    /// The files from this number on are new.
-    pub first_new: u64,
-    /// The former entries of the earlier files that have changed in any way, or were removed.
-    pub previous: Table<u64, Entry>,
-    /// These chunks of earlier files must be filled with zeros before any patch is applied.
-    pub cleared: Table<ChunkId, ()>,
-    /// The files that were removed, including new ones.
-    pub removed: Table<u64, ()>,
 }
 
 /// Reads a state. Its patches, applied in order to the files that it began with, give the contents.

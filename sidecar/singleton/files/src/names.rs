@@ -5,9 +5,22 @@ use std::ops::Bound;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
-use crate::load::Difference;
+use crate::layout::ChunkId;
 use crate::record::{Entry, Kind, Name, ROOT};
 use crate::table::Table;
+
+/// What a loader has changed, beside its patches.
+#[derive(Debug, Default)]
+pub struct Difference {
+    /// The files from this number on are new.
+    pub first_new: u64,
+    /// The former entries of the earlier files that have changed in any way, or were removed.
+    pub previous: Table<u64, Entry>,
+    /// These chunks of earlier files must be filled with zeros before any patch is applied.
+    pub cleared: Table<ChunkId, ()>,
+    /// The files that were removed, including new ones.
+    pub removed: Table<u64, ()>,
+}
 
 /// The names of numbered files. A file that cannot be reached from the root is *detached*.
 #[derive(Debug, Default)]

@@ -8,15 +8,22 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::OnceLock;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::tree::Extent;
+use serde::{Deserialize, Serialize};
 
 /// The tests use small pages and keep few, to reach every case.
 const PAGE_ROWS: usize = if cfg!(test) { 4 } else { 128 };
 
 static SWAP: OnceLock<Box<dyn Swap>> = OnceLock::new();
+
+/// The place of some bytes in a [`Swap`] or a [`Spool`](crate::Spool).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extent {
+    /// Its first byte.
+    pub offset: u64,
+    /// Its length.
+    pub length: usize,
+}
 
 /// Keeps pages outside the memory. Without one, all stay in it.
 pub trait Swap: Send + Sync {

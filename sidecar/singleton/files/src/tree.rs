@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::hashes::{Blocks, Hashes, Piece, trim};
 use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Head, KEY_BYTES, Stored};
 use crate::record::Entry;
-use crate::table::Table;
+use crate::table::{Extent, Table};
 
 /// The size of all files together, in whole blocks and without their holes. A million files that have 20 GiB fit.
 pub const MAX_BYTES: u64 = 25 << 30;
@@ -63,15 +63,6 @@ pub enum LimitError {
         /// The cluster's quota.
         quota: u64,
     },
-}
-
-/// The place of some bytes in a [`Spool`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Extent {
-    /// Its first byte.
-    pub offset: u64,
-    /// Its length.
-    pub length: usize,
 }
 
 /// Keeps the staged bytes until they are stored.

@@ -12,16 +12,15 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 
 use outrigger_core::types::{Index, Term};
 
-use crate::fs::{File, IoFailure, Naming, OpenMode};
+use crate::fs::{File, Naming, OpenMode};
 
+use super::room::Room;
 use super::unpacking::Unpacking;
 use super::writer::sync_now_and_then;
 use super::{PARTIAL, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotStore, StoreError};
 
 const PREFIX: &str = "incoming-";
 const CHECK_SLICE_BYTES: usize = 1 << 20;
-/// How much of the reserve is given up at a time while the disk is full.
-const RESERVE_PART_BYTES: u64 = 16 << 20;
 
 /// The snapshot file that a peer announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,30 +51,6 @@ impl Transfer {
         let mut parts = name.strip_prefix(PREFIX)?.strip_suffix(PARTIAL)?.split('-');
         let index = Index(parts.next()?.parse().ok()?);
         Some(SnapshotId { index, term: Term(parts.next()?.parse().ok()?) })
-    }
-}
-
-/// Frees space for a snapshot on a full disk. The member may need it to go on at all.
-#[derive(Clone, Copy)]
-pub(super) struct Room<'a> {
-    store: &'a SnapshotStore,
-    may_give_up_values: bool,
-}
-
-impl Room<'_> {
-    /// Repeats a write that finds the disk full, while the reserve or the old state has space to give. The install frees the next reserve.
-    pub(super) fn retry<T>(self, mut write: impl FnMut() -> Result<T, IoFailure>) -> Result<T, IoFailure> {
-        loop {
-            match write() {
-                Err(failure) if failure.is_no_space() && self.free()? => {}
-                written => return written,
-            }
-        }
-    }
-
-    fn free(self) -> Result<bool, IoFailure> {
-        Ok(self.store.give_back(RESERVE_PART_BYTES)?
-            || (self.may_give_up_values && self.store.values.give_up_a_file()?))
     }
 }
 

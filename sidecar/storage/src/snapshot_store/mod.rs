@@ -10,6 +10,7 @@ mod incoming;
 mod outgoing;
 mod reader;
 mod reserve;
+mod room;
 mod unpacking;
 mod values;
 mod writer;

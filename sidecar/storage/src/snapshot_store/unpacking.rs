@@ -13,7 +13,7 @@ use super::format::{
     self, CHUNK_HEAD_BYTES, LIST_ENTRY_BYTES, MAX_CHUNK_BYTES, PREFACE_BYTES, Preface, SELF_CONTAINED,
     TRAILER_BYTES, Trailer, WITH_VALUE_FILES,
 };
-use super::incoming::Room;
+use super::room::Room;
 use super::values::ReceivedFiles;
 use super::writer::SYNC_EVERY_BYTES;
 use super::{SnapshotStore, StoreError, TEMPORARY, Transfer};
