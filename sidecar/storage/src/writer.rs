@@ -41,7 +41,7 @@ use crate::state::LogState;
 pub use error::WriteError;
 use pieces::{Closing, Piece, group_len, piece_len};
 
-/// The capacity that the write buffer keeps between appends, so that one huge batch does not hold its memory for ever.
+/// The capacity that the write buffer keeps after a small frame, so that one huge batch does not hold its memory for ever.
 const BUFFER_KEPT_BYTES: usize = 1 << 20;
 
 /// What an append did.
@@ -284,8 +284,10 @@ impl Writer {
         closing: Closing<'a>,
     ) {
         let buffer = &mut self.buffer;
+        // While the frames are large, new memory for each would cost a page fault for every 4 KiB.
+        let kept_bytes = BUFFER_KEPT_BYTES.max(buffer.len().saturating_mul(2));
         buffer.clear();
-        buffer.shrink_to(BUFFER_KEPT_BYTES);
+        buffer.shrink_to(kept_bytes);
         if is_new {
             let Setup { cluster, member, segment_size_bytes: file_bytes, .. } = self.setup;
             let (next_index, seal) = (self.state.tail.last.next(), self.end);
