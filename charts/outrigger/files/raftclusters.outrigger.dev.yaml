@@ -1505,6 +1505,13 @@ spec:
                           type: string
                         maxItems: 100
                         type: array
+                      initContainers:
+                        description: When the init containers of a singleton with files run.
+                        enum:
+                        - BeforeEachRun
+                        - SeedOnly
+                        nullable: true
+                        type: string
                       volume:
                         description: The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
                         maxLength: 63
@@ -2760,7 +2767,7 @@ spec:
                           type: object
                         type: array
                       warnings:
-                        description: A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, and a quota that is too small.
+                        description: A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, a change in a standby that was undone, and a quota that is too small.
                         items:
                           type: string
                         type: array

@@ -22,7 +22,7 @@ pub(super) async fn elect(flags: EndpointArgs, args: ElectArgs) -> Result<u8, Cl
 }
 
 fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
-    let ElectArgs { name, command, ttl, value, socket, stored, startup } = args;
+    let ElectArgs { name, command, ttl, value, socket, init_container, stored, startup } = args;
     let ignore = ignore(&stored.ignore)?;
     let files = stored.files.map(|root| outrigger_replicator::Options {
         election: name.clone(),
@@ -46,6 +46,7 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         value,
         socket,
         files,
+        init_containers: init_container,
         startup,
     })
 }
@@ -55,6 +56,9 @@ pub(super) fn hook(verb: HookVerb) -> Result<(), CliError> {
         HookVerb::Install { socket, to } => wrapper::Hook::Install { socket, to },
         HookVerb::Ask { socket, request, delay, command } => {
             wrapper::Hook::Ask { socket, request: request.into(), delay, command }
+        }
+        HookVerb::Guest { socket, init_container, command } => {
+            wrapper::Hook::Guest { socket, init_container, command }
         }
         HookVerb::Check(CheckArgs { protocol, port, host, path, header, probe_timeout }) => {
             wrapper::Hook::Check(wrapper::Check {

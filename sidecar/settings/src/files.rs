@@ -18,7 +18,7 @@ pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
-    /// The fencing token of the run. It is 0 on a standby, whose other fields are empty.
+    /// The fencing token of the run. It is 0 on a standby, which reports only warnings.
     pub token: i64,
     /// The size of the stored files.
     pub bytes: u64,
@@ -30,7 +30,7 @@ pub struct Report {
     pub stored_at: i64,
     /// Why the program has not started, or why its responses have been waiting for several seconds.
     pub blocked: Option<String>,
-    /// Files that a failover would lose or that are no longer stored, and a quota that is too small. Each is a sentence with its remedy.
+    /// Files that a failover would lose or that are no longer stored, a change that was undone, and a quota that is too small. Each is a sentence with its remedy.
     pub warnings: Vec<String>,
     /// What would make storing faster. It is no fault.
     pub advice: Option<String>,

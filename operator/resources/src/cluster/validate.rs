@@ -382,7 +382,7 @@ pub fn read(cluster: &RaftCluster) -> (Wanted, Vec<Invalid>) {
         tls: spec.tls.clone(),
         auth: spec.auth.clone(),
         leader_service: spec.effective_leader_service().map(|service| service.service_name(name)),
-        singleton: singleton::read(spec, election_timeout)
+        singleton: singleton::read(cluster, election_timeout)
             .map_err(|error| wrong.push(error))
             .unwrap_or_default(),
         client_flags: clients::flags(spec, &mut wrong),

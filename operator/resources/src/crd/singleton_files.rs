@@ -24,6 +24,18 @@ pub struct FilesSpec {
     /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate_only: Option<bool>,
+    /// When the init containers run, if one of them mounts the volume. The default is `BeforeEachRun`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub init_containers: Option<InitContainers>,
+}
+
+/// When the init containers of a singleton with files run.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InitContainers {
+    /// The first one that mounts the volume, and all later ones, run on the stored files before each run of the program. Each needs a `command`.
+    BeforeEachRun,
+    /// They run once in each pod, on an empty directory. What they put there is kept only while no files are stored.
+    SeedOnly,
 }
 
 /// The stored files. While they keep changing, the figures are updated every 15 seconds.
@@ -43,7 +55,7 @@ pub struct FilesStatus {
     /// Why the program has not started, or why its output is waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
-    /// A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, and a quota that is too small.
+    /// A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, a change in a standby that was undone, and a quota that is too small.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Which files are slow to store, and what would help.

@@ -24,6 +24,9 @@ pub(crate) struct ElectArgs {
     /// Where to serve the pod's probes and hooks
     #[arg(long, hide = true)]
     pub(crate) socket: Option<PathBuf>,
+    /// A container that runs on the files before each run of the program. Repeatable
+    #[arg(long, hide = true, value_name = "NAME", requires = "files", requires = "socket")]
+    pub(crate) init_container: Vec<String>,
     #[command(flatten)]
     pub(crate) stored: super::files::StoredArgs,
     #[command(flatten)]
@@ -60,6 +63,15 @@ pub(crate) enum HookVerb {
         #[arg(long, default_value_t = 0)]
         delay: u32,
         #[arg(last = true)]
+        command: Vec<OsString>,
+    },
+    /// Run a command on the program's files, when `outrigger elect` allows it
+    Guest {
+        socket: PathBuf,
+        /// Run it before each run of the program, as this init container
+        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+        init_container: Option<String>,
+        #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
     /// Probe a port, as the kubelet does

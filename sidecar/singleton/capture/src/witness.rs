@@ -117,7 +117,7 @@ impl Witness {
         self.doubt.get_or_insert_with(|| {
             format!(
                 "another process has changed or opened {path:?} for writing, but only the leader's changes are stored, so this one is \
-                 undone: run such commands where the program runs"
+                 undone: run such commands where the program runs, as `kubectl outrigger exec` does"
             )
         });
     }

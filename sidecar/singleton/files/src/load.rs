@@ -14,7 +14,6 @@ use crate::layout::{CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, LoadError, St
 use crate::legacy;
 use crate::names::{Difference, Names};
 use crate::record::{Entry, Patch, Record};
-use crate::table::Table;
 use crate::tree::{MAX_SIZE, Tree};
 use crate::writer::Operation;
 

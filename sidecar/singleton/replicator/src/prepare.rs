@@ -94,7 +94,10 @@ impl<K: Keyspace> Files<K> {
         mut earlier: Option<Mirror>,
         on_failure: OnFailure<'_>,
     ) -> Result<Option<Prepared>, FilesError> {
-        let warn = |doubt: String| (self.options.log)(&format!("warning: {doubt}"));
+        let warn = |doubt: String| {
+            self.status.note_undone(&doubt);
+            (self.options.log)(&format!("warning: {doubt}"));
+        };
         earlier.as_mut().and_then(Mirror::check).map(warn);
         let mut mirror = follower.catch_up(earlier, false, on_failure).await?;
         let Head { cut, generation, .. } = *mirror.tree.head();

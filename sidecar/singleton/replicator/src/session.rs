@@ -43,6 +43,8 @@ pub struct Session {
     handover: Option<String>,
     is_gate_only: bool,
     stage: watch::Receiver<Stage>,
+    /// No change is stored until this is sent.
+    before_program: Option<oneshot::Sender<()>>,
     /// Dropping it ends the thread.
     abort: oneshot::Sender<()>,
 }
@@ -62,7 +64,9 @@ impl<K: Keyspace> Files<K> {
         let monitor = self.next_monitor()?;
         self.status.begin_run(fence.token, Arc::clone(&monitor));
         let (stage, (abort, aborted)) = (watch::Sender::new(Stage::Preparing), oneshot::channel());
+        let (before_program, program_starts) = oneshot::channel();
         let session = Session {
+            before_program: Some(before_program),
             status: self.status.clone(),
             barrier: Stored { monitor: Arc::clone(&monitor) },
             handover: None,
@@ -80,6 +84,10 @@ impl<K: Keyspace> Files<K> {
                 }
                 let replicator = started?;
                 stage.send_replace(Stage::Serving);
+                // What the init containers change is stored as one cut, or not at all.
+                if program_starts.await.is_err() {
+                    std::future::pending::<()>().await;
+                }
                 replicator.run().await
             };
             let failure = runtime.block_on(async {
@@ -117,21 +125,22 @@ impl Session {
             .unwrap_or(Stage::Failed)
     }
 
-    /// Resolves when the stage may have changed.
-    pub async fn changed(&mut self) {
-        if self.stage.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+    /// Resolves when the stage is no longer [`Stage::Preparing`].
+    pub async fn prepared(&mut self) {
+        // The thread has ended otherwise, which `stage` tells.
+        drop(self.stage.wait_for(|stage| *stage != Stage::Preparing).await);
     }
 
-    /// Prepares for the program's start. Returns the name for [`enter_filter`](outrigger_capture::enter_filter), if it is to be filtered.
+    /// Prepares for the program's start, and begins to store changes. Returns the name for [`enter_filter`](outrigger_capture::enter_filter), if it is to be filtered.
     ///
     /// # Errors
     /// If the process has no thread or descriptor left.
     pub fn observe(&mut self, program: Program) -> io::Result<Option<String>> {
         let handover = (!self.is_gate_only).then(Handover::new).transpose()?;
         self.handover = handover.as_ref().map(|handover| handover.name().to_owned());
-        self.barrier.monitor.observe(program, handover).map(|()| self.handover.clone())
+        self.barrier.monitor.observe(program, handover)?;
+        self.before_program.take().and_then(|start| start.send(()).ok());
+        Ok(self.handover.clone())
     }
 
     /// What the gate's responses wait for.

@@ -92,6 +92,7 @@ impl<K: Keyspace> Standby<K> {
             return Ok(());
         }
         if let Some(doubt) = mirror.as_mut().and_then(Mirror::check) {
+            files.status.note_undone(&doubt);
             self.warn(doubt);
         }
         let (began, was_verified) = (Instant::now(), mirror.as_ref().is_some_and(Mirror::is_verified));

@@ -14,7 +14,7 @@ use crate::error::FilesError;
 const STALL: Duration = Duration::from_secs(5);
 /// A call that has waited this long can make a probe time out.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(250);
-/// For how long dropped files are a warning. They stay in the log, and their revision among the upgrades.
+/// For how long dropped files and undone changes are a warning. They stay in the log.
 const DROPPED_FOR: Duration = Duration::from_secs(3600);
 /// How many files are named for each kind of warning.
 pub(crate) const NAMED_FILES: usize = 3;
@@ -34,6 +34,8 @@ struct Shared {
     failing_since: Option<Instant>,
     monitor: Option<Arc<Monitor>>,
     dropped: Option<(Instant, String)>,
+    /// The last change by another process that was undone. It outlasts the runs.
+    undone: Option<(Instant, String)>,
 }
 
 impl Status {
@@ -46,7 +48,11 @@ impl Status {
     /// The report for the operator.
     #[must_use]
     pub fn report(&self) -> Report {
-        self.shared.lock().report.clone()
+        let shared = self.shared.lock();
+        let mut report = shared.report.clone();
+        let undone = shared.undone.iter().filter(|(since, _)| since.elapsed() < DROPPED_FOR);
+        report.warnings.extend(undone.map(|(_, text)| text.clone()));
+        report
     }
 
     /// Whether the program stands still in a call that waits for the cluster. A restart would not help it.
@@ -62,11 +68,21 @@ impl Status {
 
     pub(crate) fn begin_run(&self, token: i64, monitor: Arc<Monitor>) {
         let report = Report { token, ..Report::default() };
-        *self.shared.lock() = Shared { report, monitor: Some(monitor), ..Shared::default() };
+        self.reset(Shared { report, monitor: Some(monitor), ..Shared::default() });
     }
 
     pub(crate) fn end_run(&self) {
-        *self.shared.lock() = Shared::default();
+        self.reset(Shared::default());
+    }
+
+    fn reset(&self, next: Shared) {
+        let mut shared = self.shared.lock();
+        *shared = Shared { undone: shared.undone.take(), ..next };
+    }
+
+    /// The directory was changed while no program ran on it, and is brought back to the stored state.
+    pub(crate) fn note_undone(&self, doubt: &str) {
+        self.shared.lock().undone = Some((Instant::now(), doubt.to_owned()));
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Report)) {

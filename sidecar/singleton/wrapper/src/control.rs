@@ -31,19 +31,24 @@ struct Message {
 }
 
 pub(super) fn serve(path: &Path, state: watch::Sender<State>, files: Status) -> Result<()> {
+    listen(path, move |stream| tokio::time::timeout(TIMEOUT, respond(stream, state.clone(), files.clone())))
+}
+
+/// Gives each connection a task of its own.
+pub(super) fn listen<F>(path: &Path, handle: impl Fn(UnixStream) -> F + Send + 'static) -> Result<()>
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
     // The container's previous process leaves its socket behind.
     std::fs::remove_file(path).unwrap_or_default();
     let listener =
         UnixListener::bind(path).map_err(|source| WrapperError::Listen { path: path.to_owned(), source })?;
-    // The sidecar has another user. No third container mounts the volume.
+    // The sidecar has another user. Only the init containers that run on the files mount the volume too.
     std::fs::set_permissions(path, Permissions::from_mode(0o666))?;
     tokio::spawn(async move {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(tokio::time::timeout(
-                    TIMEOUT,
-                    respond(stream, state.clone(), files.clone()),
-                ))),
+                Ok((stream, _)) => drop(tokio::spawn(handle(stream))),
                 Err(_) => tokio::time::sleep(TICK).await,
             }
         }

@@ -121,6 +121,14 @@ pub enum WrapperError {
     /// The wrapper has responded that the pod's probe must fail, for this reason.
     #[error("{0}")]
     FailedByWrapper(String),
+    /// A command is refused, because its changes would not be stored.
+    #[error("the program does not run in this pod now, so the command was not started: try again")]
+    NotRunningHere,
+    /// A command has not ended within the program's run.
+    #[error(
+        "the program's run has ended before the command's changes were stored, so they may be missing or partial: check them, and run it again"
+    )]
+    NotStored,
     /// A network probe has failed.
     #[error("the probe of port {port} failed")]
     Probe {

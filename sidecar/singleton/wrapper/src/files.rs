@@ -1,38 +1,88 @@
 //! The steps that `--files` adds to a run: the directory is written before the program starts, and stored after it has exited.
 
+use std::time::Duration;
+
 use outrigger_replicator::{Session, Stage};
 use rustix::process::Signal;
 
-use super::handover::Clients;
 use super::run::End;
 use super::state::Leadership;
 use super::supervisor::Supervisor;
-use super::{TICK, log, now};
+use super::{Clients, TICK, log, now};
+
+/// How long a run waits for an init container that is restarting, before it leaves the program to another pod.
+const CONTAINER_RESTART: Duration = Duration::from_secs(5);
 
 impl Supervisor<'_> {
-    /// Waits until the directory is ready. Returns what to do instead if the program must not start.
-    pub(super) async fn await_files(&mut self, session: &mut Session, held: &Leadership) -> Option<End> {
+    /// Waits for the stored files, and runs the init containers on them. Returns what to do instead if the program must not start.
+    pub(super) async fn prepare_files(&mut self, session: &mut Session, held: &Leadership) -> Option<End> {
+        if let Err(end) = self.while_leading(held, session.prepared()).await {
+            return Some(end);
+        }
+        match session.stage() {
+            Stage::Serving => {}
+            Stage::Superseded => return Some(End::Requeue),
+            Stage::Preparing | Stage::Failed => return Some(End::Exit(1)),
+        }
+        for container in &self.args.init_containers {
+            if let Err(end) = self.run_init_container(container, held).await {
+                return Some(end);
+            }
+        }
+        None
+    }
+
+    async fn run_init_container(&mut self, container: &str, held: &Leadership) -> Result<(), End> {
+        log(&format!("running the init container {container}"));
+        let guests = self.guests.clone();
+        let start = async {
+            loop {
+                guests.expect(container).await;
+                if let Some(turn) = guests.start(container).await {
+                    return turn;
+                }
+            }
+        };
+        let failed = |how: &str, code: u8| {
+            log(&format!(
+                "the init container {container} {how}, so the program is not started, and no init container's changes are stored"
+            ));
+            End::Exit(code)
+        };
+        let started = self.while_leading(held, tokio::time::timeout(CONTAINER_RESTART, start)).await?;
+        let mut turn = started.map_err(|_| failed("is down", 1))?;
+        match self.while_leading(held, turn.exit_code()).await {
+            Ok(Some(0)) => Ok(()),
+            Ok(Some(code)) => Err(failed(&format!("has exited with code {code}"), code)),
+            Ok(None) => Err(failed("was killed", 1)),
+            Err(end) => {
+                turn.dismiss().await;
+                Err(end)
+            }
+        }
+    }
+
+    /// Waits for a step before the program's start, unless the run must end first.
+    async fn while_leading<T>(&mut self, held: &Leadership, step: impl Future<Output = T>) -> Result<T, End> {
+        let (mut step, mut done) = (std::pin::pin!(step), None);
         loop {
             {
                 let state = self.state.borrow();
                 if state.is_stopping {
-                    return Some(End::Withdraw);
+                    return Err(End::Withdraw);
                 }
                 if state.requeued == Some(held.token) || now() >= state.deadlines(held.token).terminate {
-                    return Some(End::Requeue);
+                    return Err(End::Requeue);
                 }
             }
-            match session.stage() {
-                Stage::Preparing => {}
-                Stage::Serving => return None,
-                Stage::Superseded => return Some(End::Requeue),
-                Stage::Failed => return Some(End::Exit(1)),
+            if let Some(done) = done {
+                return Ok(done);
             }
             tokio::select! {
-                () = session.changed() => {}
+                result = &mut step => done = Some(result),
                 received = self.wait(TICK) => {
                     if received.is_some_and(|it| matches!(it.signal, Signal::TERM | Signal::INT | Signal::QUIT)) {
-                        return Some(End::Exit(0));
+                        return Err(End::Exit(0));
                     }
                 }
             }

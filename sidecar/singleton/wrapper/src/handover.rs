@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_gate::Gate;
-use outrigger_replicator::{FilesError, Stored};
+use outrigger_replicator::FilesError;
 use rustix::process::Signal;
 
 use super::run::DRAIN;
@@ -17,9 +17,6 @@ use super::{DRAIN_TICK, log, now};
 
 /// Clients have moved once the successor has served for this long, and none has come here. A leader Service follows within 2 s.
 const QUIET: Duration = Duration::from_secs(3);
-
-/// The gate's connections to one run.
-pub(super) type Clients = outrigger_gate::Run<Stored>;
 
 impl Supervisor<'_> {
     /// This process leads, so clients wait for its program.

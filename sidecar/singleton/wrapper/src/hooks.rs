@@ -11,7 +11,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
-use super::{DRAIN_TICK, TICK, check, control, cpu, log, seconds, watchdog};
+use super::{DRAIN_TICK, TICK, check, control, cpu, guest, log, seconds, watchdog};
 use crate::error::{Result, WrapperError};
 use crate::options::{Hook, Request, TIMEOUT_VARIABLE};
 
@@ -43,6 +43,12 @@ pub fn hook(verb: Hook) -> Result<()> {
                 Response::Fail(reason) => return Err(WrapperError::FailedByWrapper(reason)),
             }
         },
+        Hook::Guest { socket, init_container: Some(name), command } => {
+            guest::take_turns(&socket, &name, &command)
+        }
+        Hook::Guest { socket, init_container: None, command } => {
+            std::process::exit(guest::visit(&socket, &command)?.into())
+        }
         Hook::Check(args) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime

@@ -11,6 +11,8 @@ mod election;
 mod error;
 mod etcd;
 mod files;
+mod guest;
+mod guests;
 mod handover;
 mod hooks;
 mod ids;
@@ -26,6 +28,7 @@ mod state;
 mod supervisor;
 mod watchdog;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_connect::Endpoints;
@@ -41,6 +44,7 @@ use self::campaign::{Candidacy, Candidate};
 use self::error::Result;
 pub use self::error::{Denied, ProbeError, WrapperError};
 use self::etcd::Etcd;
+use self::guests::Guests;
 pub use self::hooks::hook;
 pub use self::log::log;
 pub use self::options::{
@@ -58,6 +62,9 @@ const DRAIN_TICK: Duration = Duration::from_millis(20);
 
 /// What all runs of a wrapper share.
 type Files = outrigger_replicator::Files<Members>;
+
+/// The gate's connections to one run.
+type Clients = outrigger_gate::Run<outrigger_replicator::Stored>;
 
 /// Campaigns, and runs the program whenever this process leads. Returns the exit code. It needs a runtime of one thread.
 ///
@@ -94,15 +101,11 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
     let mut supervisor = Supervisor::new(args, &state, scheduling, files.clone())?;
     if let Some(socket) = &args.socket {
         control::serve(socket, state.clone(), status)?;
+        supervisor.guests.serve(socket)?;
     }
     if let Some(files) = &files {
-        // A candidate that had yet to download the files would make the clients wait.
-        state.send_modify(|state| {
-            state.standing = Standing::Outside("it is getting the program's files".to_owned())
-        });
-        let is_warm = files.stand_by().map_err(outrigger_replicator::FilesError::System)?;
         tokio::select! {
-            followed = is_warm => followed.unwrap_or(Ok(()))?,
+            prepared = stand_by(files, supervisor.guests.clone(), args, &state) => prepared?,
             // It ends at once if the wrapper is told to stop.
             end = supervisor.run_once() => if let End::Exit(code) = end? { return Ok(code) },
         }
@@ -145,6 +148,23 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
         }
         return Ok(code.unwrap_or(0));
     }
+}
+
+/// A candidate that had yet to download the files, or to start an init container, would make the clients wait.
+async fn stand_by(
+    files: &Arc<Files>,
+    guests: Guests,
+    args: &Options,
+    state: &watch::Sender<State>,
+) -> Result<()> {
+    let stay_outside = |reason: String| state.send_modify(|state| state.standing = Standing::Outside(reason));
+    stay_outside("it is getting the program's files".to_owned());
+    files.stand_by().map_err(outrigger_replicator::FilesError::System)?.await.unwrap_or(Ok(()))?;
+    for container in &args.init_containers {
+        stay_outside(format!("its init container {container} has not started"));
+        guests.expect(container).await;
+    }
+    Ok(())
 }
 
 fn candidacy(args: &Options) -> Candidacy {

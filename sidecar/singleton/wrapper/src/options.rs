@@ -24,6 +24,8 @@ pub struct Options {
     pub socket: Option<PathBuf>,
     /// The files to store.
     pub files: Option<outrigger_replicator::Options>,
+    /// The containers that run on the files before each run of the program, in this order.
+    pub init_containers: Vec<String>,
     /// The program's startup probe.
     pub startup: Startup,
 }
@@ -66,6 +68,15 @@ pub enum Hook {
         /// The probe's `initialDelaySeconds`.
         delay: u32,
         /// It may be empty.
+        command: Vec<OsString>,
+    },
+    /// Runs a command on the program's files, when the wrapper allows it.
+    Guest {
+        /// The wrapper's socket.
+        socket: PathBuf,
+        /// The init container whose command it is. Any other command runs once, beside the program.
+        init_container: Option<String>,
+        /// The command and its arguments.
         command: Vec<OsString>,
     },
     /// Probes a port, as the kubelet does.

@@ -13,13 +13,13 @@ use outrigger_text::error_chain;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
 
-use super::handover::Clients;
+use super::guests::Guests;
 use super::probes::{self, Kind, Probes};
 use super::program::Program;
 use super::run::{Action, Cause, End, Observed, Run};
 use super::signals::{self, Received};
 use super::state::{Deadlines, Leadership, Running, State};
-use super::{DRAIN_TICK, Files, TICK, ids, log, now, preflight, processes};
+use super::{Clients, DRAIN_TICK, Files, TICK, ids, log, now, preflight, processes};
 use crate::error::{Result, WrapperError};
 use crate::options::{Options, Scheduling, TIMEOUT_VARIABLE};
 
@@ -33,6 +33,7 @@ pub(super) struct Supervisor<'a> {
     scheduling: Scheduling,
     files: Option<Arc<Files>>,
     pub(super) gate: Option<Arc<Gate<Stored>>>,
+    pub(super) guests: Guests,
     pub(super) state: &'a watch::Sender<State>,
     changes: watch::Receiver<State>,
     signals: mpsc::Receiver<Received>,
@@ -54,7 +55,8 @@ impl<'a> Supervisor<'a> {
         }
         processes::adopt_orphans()?;
         let signals = signals::receive().map_err(WrapperError::Signals)?;
-        Ok(Self { args, scheduling, files, gate: None, state, changes: state.subscribe(), signals })
+        let guests = Guests::default();
+        Ok(Self { args, scheduling, files, gate: None, guests, state, changes: state.subscribe(), signals })
     }
 
     /// Waits for the leadership, and runs the program until none of its processes is left.
@@ -110,17 +112,19 @@ impl<'a> Supervisor<'a> {
         }
         let mut session = files.start(Fence { key: held.key.clone(), token: held.token })?;
         self.state.send_modify(|state| state.files_phase = Some(Phase::Starting));
-        let end = if let Some(end) = self.await_files(&mut session, held).await {
+        let end = if let Some(end) = self.prepare_files(&mut session, held).await {
             end
         } else {
             ids::skip_to_own();
             let filter = session.observe(processes::of_next_run()?)?;
             let clients = Clients::new(session.barrier());
+            self.guests.admit_commands(session.barrier());
             let end = self.supervise(held, Some((&session, &clients)), filter).await?;
             self.state.send_modify(|state| {
                 state.program = None;
                 state.files_phase = Some(Phase::Stopping);
             });
+            self.guests.dismiss_commands().await;
             self.store_last_changes(&session, clients, held).await;
             end
         };

@@ -47,6 +47,7 @@ mod singleton;
 mod singleton_bench;
 mod singleton_databases;
 mod singleton_files;
+mod singleton_habits;
 mod singleton_programs;
 mod singleton_rollouts;
 mod singleton_status;
@@ -209,6 +210,13 @@ pub(crate) const ALL: &[Scenario] = &[
         360,
         Alone("cuts a node off"),
         "PocketBase keeps its database, uploads and key through faults, updates and a restore to a time"
+    ),
+    scenario!(
+        singleton_habits,
+        "singleton-habits",
+        240,
+        Alone("a busy machine would fail the program over, and add runs to the log"),
+        "a singleton's init container migrates its files, and exec, logs and rollout work as for a Deployment"
     ),
     scenario!(
         singleton_programs,

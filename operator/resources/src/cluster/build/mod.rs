@@ -41,9 +41,10 @@ pub use self::labels::{
 pub(super) use self::labels::{MEMBER_LABEL, NAMESPACE_LABEL};
 pub use self::leader_service::{LEADER_LABEL, leader_service};
 pub use self::learners::{LearnerChildren, learner_children};
-pub use self::pod::has_files;
 pub use self::pod::{DATA as DATA_VOLUME, PROGRAM_VERSION_ANNOTATION, SIDECAR};
+pub use self::pod::{guest_command, has_files};
 pub use self::secrets::secret;
+pub use self::stateful_set::TEMPLATE_ANNOTATION;
 use super::budget::Needed;
 use super::ids::{ClusterId, ClusterName, Pool};
 use super::validate::Wanted;

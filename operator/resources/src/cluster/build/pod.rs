@@ -12,7 +12,7 @@ use outrigger_settings::pod::{NAME_VARIABLE, PEER_TLS_PATH};
 use serde_json::{Map, Value, json};
 
 pub use self::singleton::PROGRAM_VERSION_ANNOTATION;
-pub use self::singleton::has_files;
+pub use self::singleton::{guest_command, has_files};
 use super::client_port::{self, PortFlags};
 use super::{
     APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels, mesh,

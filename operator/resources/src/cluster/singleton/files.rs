@@ -72,6 +72,16 @@ pub fn observe(
     Some(files)
 }
 
+/// Adds what a standby reports: a change in its directory that it has undone.
+pub fn add_warnings(files: &mut FilesStatus, standby: &str, report: &[u8]) {
+    for warning in serde_json::from_slice::<Report>(report).unwrap_or_default().warnings {
+        let warning = format!("in the standby {standby}, {warning}");
+        if !files.warnings.contains(&warning) {
+            files.warnings.push(warning);
+        }
+    }
+}
+
 pub(super) fn find(findings: &mut Findings, status: &SingletonStatus) {
     let Some(files) = &status.files else { return };
     if let Some(blocked) = &files.blocked {

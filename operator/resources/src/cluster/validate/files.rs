@@ -1,5 +1,6 @@
 //! Reads `spec.singleton.files`: the directory to store, and the routes to the program.
 
+mod init;
 pub(super) mod routes;
 
 use outrigger_settings::files::Ignore;
@@ -8,7 +9,7 @@ use serde_json::Value;
 use self::routes::Route;
 use super::Invalid;
 use crate::crd::singleton_files::FilesSpec;
-use crate::crd::{RaftClusterSpec, quantity};
+use crate::crd::{RaftCluster, quantity};
 
 /// The defaults of `spec.clients`, for which the wrapper sizes its transactions.
 const TXN_OPS: i32 = 128;
@@ -23,9 +24,12 @@ pub struct Files {
     pub directory: String,
     /// How the leader Service's clients reach the program. A worker has none.
     pub routes: Vec<Route>,
+    /// The init containers that run before each run of the program, in order.
+    pub init_containers: Vec<String>,
 }
 
-pub(super) fn read(spec: &RaftClusterSpec, container: &Value) -> Result<Option<Files>, Invalid> {
+pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Files>, Invalid> {
+    let spec = &cluster.spec;
     let Some(files) = spec.singleton.as_ref().and_then(|singleton| singleton.files.as_ref()) else {
         return Ok(None);
     };
@@ -46,7 +50,8 @@ pub(super) fn read(spec: &RaftClusterSpec, container: &Value) -> Result<Option<F
     if files.gate_only == Some(true) {
         routes::check_gate_only(spec).map_err(invalid(".gateOnly"))?;
     }
-    Ok(Some(Files { spec: files.clone(), directory, routes: routes::routes(spec) }))
+    let init_containers = init::deferred(cluster, files).map_err(invalid(".initContainers"))?;
+    Ok(Some(Files { spec: files.clone(), directory, routes: routes::routes(spec), init_containers }))
 }
 
 /// Where the container mounts the volume.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Invalid;
 use super::files::{self, Files};
 use super::ports::port_number;
-use crate::crd::RaftClusterSpec;
+use crate::crd::RaftCluster;
 
 /// What a new version gets to become ready, on top of what its probes state.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(60);
@@ -110,7 +110,8 @@ struct Container {
     readiness_probe: Option<core::Probe>,
 }
 
-pub(super) fn read(spec: &RaftClusterSpec, election_timeout: Duration) -> Result<Option<Singleton>, Invalid> {
+pub(super) fn read(cluster: &RaftCluster, election_timeout: Duration) -> Result<Option<Singleton>, Invalid> {
+    let spec = &cluster.spec;
     let Some(singleton) = &spec.singleton else { return Ok(None) };
     let invalid = |problem: &str| Invalid::Singleton {
         container: singleton.container.clone(),
@@ -152,7 +153,7 @@ pub(super) fn read(spec: &RaftClusterSpec, election_timeout: Duration) -> Result
         startup,
         liveness: probe("livenessProbe", container.liveness_probe)?,
         readiness,
-        files: files::read(spec, found)?,
+        files: files::read(cluster, found)?,
         pre_stop: lifecycle.pre_stop.map(|hook| read_pre_stop(hook, &ports).unwrap_or(PreStop::Other)),
     }))
 }

@@ -47,11 +47,17 @@ pub(super) async fn observe(
     let mut status = singleton::observe(&observed, facts);
     status.files = match &wanted.files {
         Some(_) => {
-            let report = ask_for_files(objects, clients, facts, &status).await;
+            let report = ask_for_files(objects, clients, facts, status.pod.as_deref()).await;
             singleton::files::observe(&status, &observed.previous, report.as_deref(), observed.now)
         }
         None => None,
     };
+    if let Some(files) = &mut status.files {
+        for standby in &status.standbys {
+            let report = ask_for_files(objects, clients, facts, Some(standby)).await;
+            singleton::files::add_warnings(files, standby, &report.unwrap_or_default());
+        }
+    }
     // The StatefulSet of a deleted RaftCluster may not be gone yet.
     let set = objects.main.set.as_ref().filter(|set| is_ours(*set, &request.owner.uid, &request.wanted.name));
     status.files_owner = singleton::files::owner(request.live, set);
@@ -62,10 +68,10 @@ async fn ask_for_files(
     objects: &Objects,
     clients: Option<&AdminClients>,
     facts: &Facts,
-    status: &SingletonStatus,
+    pod: Option<&str>,
 ) -> Option<Vec<u8>> {
     // A member that has not responded in this reconcile would only delay it further.
-    let pod = facts.name.pod_id(status.pod.as_ref()?).filter(|pod| facts.report(*pod).is_some())?;
+    let pod = facts.name.pod_id(pod?).filter(|pod| facts.report(*pod).is_some())?;
     let at = Callee { pod: facts.name.pod(pod), address: objects.address(pod)? };
     let report = clients?.singleton_files(&at, facts.founding.cluster()?.get()).await;
     report

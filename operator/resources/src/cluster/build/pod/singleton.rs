@@ -113,6 +113,30 @@ pub(super) fn wrap(template: &mut Value, singleton: &Singleton) {
         prepend(container, "volumeMounts", mount);
         wrap_container(container, singleton);
     }
+    for name in singleton.files.iter().flat_map(|files| &files.init_containers) {
+        defer(spec, name);
+    }
+}
+
+/// What precedes a command in the program's container, so that it runs only beside the program, and ends once its changes are stored.
+#[must_use]
+pub const fn guest_command() -> [&'static str; 5] {
+    [PROGRAM, "elect-hook", "guest", SOCKET, "--"]
+}
+
+/// Kubernetes cannot run an init container again, so it becomes a container that waits for its turn.
+fn defer(spec: &mut Value, name: &str) {
+    let Some(Value::Array(all)) = spec.get_mut("initContainers") else { return };
+    let Some(at) = all.iter().position(|it| it.get("name").is_some_and(|it| it == name)) else { return };
+    let mut container = all.remove(at);
+    let helper = [PROGRAM, "elect-hook", "guest", SOCKET, "--init-container", name, "--"];
+    if let Some(Value::Array(command)) = container.get_mut("command") {
+        command.splice(0..0, helper.map(Value::from));
+    }
+    prepend(&mut container, "volumeMounts", json!({"name": VOLUME, "mountPath": FOLDER, "readOnly": true}));
+    if let Some(Value::Array(containers)) = spec.get_mut("containers") {
+        containers.push(container);
+    }
 }
 
 fn wrap_container(container: &mut Value, singleton: &Singleton) {
@@ -175,7 +199,7 @@ fn elect(singleton: &Singleton) -> Vec<String> {
         ]);
     }
     // These are flags, because an older wrapper must fail instead of running the program without its files, or without holding its sends.
-    if let Some(Files { spec, directory, routes }) = &singleton.files {
+    if let Some(Files { spec, directory, routes, init_containers }) = &singleton.files {
         words.extend([
             format!("--files={}", escape(directory)),
             format!("--program-version={}", singleton.version),
@@ -188,6 +212,7 @@ fn elect(singleton: &Singleton) -> Vec<String> {
         words.extend((spec.gate_only == Some(true)).then(|| "--gate-only".to_owned()));
         words.extend(spec.ignore.iter().map(|pattern| format!("--ignore={}", escape(pattern))));
         words.extend((spec.wait_for_import == Some(true)).then(|| "--wait-for-import".to_owned()));
+        words.extend(init_containers.iter().map(|name| format!("--init-container={name}")));
     }
     words.push("--".to_owned());
     words.extend_from_slice(&singleton.command);

@@ -241,8 +241,45 @@ fn files_that_could_not_be_kept_are_refused_by_name() {
     for clients in [json!({"maxTxnOps": 127}), json!({"maxRequestSize": "1Mi"})] {
         assert!(validate(&cluster(with_files(|spec| spec["clients"] = clients))).is_err());
     }
-    let seeds = json!([{"name": "seed", "volumeMounts": mount}]);
+}
+
+#[test]
+fn init_containers_wait_for_their_turn_from_the_first_that_mounts_the_files() {
+    let mount = json!([{"name": "data", "mountPath": "/a"}]);
+    let all = json!([
+        {"name": "early"},
+        {"name": "migrate", "command": ["m", "$(A)"], "args": ["up"], "volumeMounts": mount},
+        {"name": "proxy", "restartPolicy": "Always"},
+        {"name": "late", "command": ["l"]},
+    ]);
+    let with = |mode: Value| {
+        with_files(|spec| {
+            spec["template"]["spec"]["initContainers"] = all.clone();
+            spec["singleton"]["files"]["initContainers"] = mode;
+        })
+    };
+    let names = |list: &Value| line(&list.as_array().unwrap().iter().map(|it| it["name"].clone()).collect());
+    let spec = pod(&made(with(Value::Null)))["spec"].clone();
+    assert_eq!(names(&spec["initContainers"]), "outrigger-sidecar early proxy");
+    assert_eq!(names(&spec["containers"]), "logs web migrate late");
     assert!(
-        validate(&cluster(with_files(|spec| spec["template"]["spec"]["initContainers"] = seeds))).is_ok()
+        line(&spec["containers"][1]["command"]).contains("--init-container=migrate --init-container=late --")
     );
+    assert!(line(&spec["containers"][2]["command"]).ends_with("--init-container migrate -- m $(A)"));
+    assert_eq!(names(&pod(&made(with(json!("SeedOnly"))))["spec"]["containers"]), "logs web");
+
+    let mut imageless = with(Value::Null);
+    imageless["template"]["spec"]["initContainers"][3] = json!({"name": "late"});
+    assert!(validate(&cluster(imageless)).unwrap_err()[0].to_string().contains("\"late\" has no command"));
+    // One that has only seeded the files so far would overwrite them.
+    for (mode, owner, is_valid) in [
+        (Value::Null, None, false),
+        (Value::Null, Some(""), false),
+        (Value::Null, Some("uid/1"), true),
+        (json!("BeforeEachRun"), Some(""), true),
+    ] {
+        let mut running = cluster(with(mode));
+        running.status = serde_json::from_value(json!({"singleton": {"filesOwner": owner}})).unwrap();
+        assert_eq!(validate(&running).is_ok(), is_valid, "{owner:?}");
+    }
 }
