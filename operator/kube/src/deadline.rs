@@ -16,7 +16,7 @@ struct DeadlineExceeded;
 
 /// Wraps a client so that each request, with its retries and its response body, fails at the deadline.
 ///
-/// A watch or an exec only has to open in time. kube's watcher has an idle timeout, and the plugin limits each exec.
+/// A watch, a followed log or an exec only has to open in time. kube's watcher has an idle timeout, and the plugin limits each exec.
 pub fn with_deadline(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let service = tower::service_fn(move |request: Request<Body>| {
@@ -30,7 +30,8 @@ pub fn with_deadline(client: Client) -> Client {
 }
 
 async fn send(client: &Client, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
-    let is_watch = request.uri().query().unwrap_or_default().split('&').any(|pair| pair == "watch=true");
+    let mut query = request.uri().query().unwrap_or_default().split('&');
+    let is_watch = query.any(|pair| pair == "watch=true" || pair == "follow=true");
     let response = client.send(request).await?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS || (is_watch && response.status().is_success()) {
         return Ok(response);

@@ -1,6 +1,7 @@
 //! The command line of `kubectl outrigger`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use outrigger_resources::backup::ExclusionArgs;
@@ -12,6 +13,9 @@ Examples:
   kubectl outrigger status orders -o json             for programs
   kubectl outrigger check -f orders.yaml              validate a manifest, without a cluster
   kubectl outrigger convert -f deployment.yaml        print a RaftCluster for a Deployment or StatefulSet
+  kubectl outrigger exec -it notes -- sh              a shell beside a singleton's program
+  kubectl outrigger logs notes -f                     its log, across failovers
+  kubectl outrigger rollout status notes              wait for a rolling update
   kubectl outrigger report orders                     save status, Events and logs for a bug report
   kubectl outrigger transfer orders --to orders-1     move the leadership
   kubectl outrigger backup orders --wait              make a backup now
@@ -78,6 +82,12 @@ pub(super) struct Place {
 pub(super) enum Verb {
     /// Show the leader, each member's health, the fault tolerance, and any problems.
     Status(Status),
+    /// Run a command beside a singleton's program. With files, it exits with the command's code once its changes are stored, and otherwise with 1.
+    Exec(super::program::Exec),
+    /// Print the log of a singleton's program.
+    Logs(super::program::Logs),
+    /// Wait for a rolling update, start one, or return to an earlier spec.template.
+    Rollout(super::rollout::Rollout),
     /// Save status, objects, Events and logs to a zip file, without keys or Secrets. Changes nothing.
     Report(Report),
     /// Transfer leadership to a member: runs `outrigger member transfer` in its pod.
@@ -407,7 +417,7 @@ impl std::fmt::Debug for Migrate {
 }
 
 /// Reads a name, alone or with its kind before it as kubectl prints it.
-fn name(text: &str) -> Result<String, String> {
+pub(super) fn name(text: &str) -> Result<String, String> {
     match text.split_once('/') {
         None => Ok(text.to_owned()),
         Some(("rcl" | "raftcluster" | "raftclusters" | "raftcluster.outrigger.dev", name)) => {
@@ -415,6 +425,14 @@ fn name(text: &str) -> Result<String, String> {
         }
         Some((kind, _)) => Err(format!("{kind} is not a RaftCluster: give its name alone, or rcl/NAME")),
     }
+}
+
+/// Reads a duration as kubectl does, where 0 needs no unit.
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    if text == "0" {
+        return Ok(Duration::ZERO);
+    }
+    outrigger_settings::parse::duration(text).map_err(|it| format!("{}: {}", it.problem, it.fix))
 }
 
 /// In which form something is printed.

@@ -28,6 +28,40 @@ pub enum PluginError {
         /// Its name.
         name: String,
     },
+    /// The cluster has no single pod to go to.
+    #[error(
+        "RaftCluster {0} has no spec.singleton, so all its pods run the application: use kubectl with one of them"
+    )]
+    NoSingleton(String),
+    /// No pod leads the election.
+    #[error("the program of {0} runs in no pod: `kubectl outrigger status {0}` says why")]
+    NoProgram(String),
+    /// There is no log to follow.
+    #[error(
+        "no pod of {name} has started a container {container:?}: check the name, or see `kubectl outrigger status {name}`"
+    )]
+    NoLog {
+        /// The cluster.
+        name: String,
+        /// The container.
+        container: String,
+    },
+    /// kubectl cannot be started.
+    #[error("cannot run kubectl: put it on the PATH")]
+    Kubectl(#[source] std::io::Error),
+    /// A rolling update has stalled, or has taken too long.
+    #[error("the rollout of {name} has not finished: {why}")]
+    NotRolledOut {
+        /// The cluster.
+        name: String,
+        /// What it waits for.
+        why: String,
+    },
+    /// The template to return to is unknown.
+    #[error(
+        "that spec.template is not recorded: see `kubectl outrigger rollout history {0}`, or apply the earlier manifest"
+    )]
+    NoRevision(String),
     /// The named pod does not belong to the cluster.
     #[error("--to {given}: no pod of that name belongs to the cluster; its pods are {}", if pods.is_empty() { "none yet".to_owned() } else { pods.join(", ") })]
     NoPod {

@@ -17,7 +17,8 @@ use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
 use super::{
-    app, ask, backup, complete, errors, export, kubeconfig, migrate, quorum, recover, report, scrub, upload,
+    app, ask, backup, complete, errors, export, kubeconfig, migrate, program, quorum, recover, report,
+    rollout, scrub, upload,
 };
 
 /// How long --watch waits between two looks.
@@ -50,52 +51,32 @@ fn complain(error: &PluginError) {
 
 async fn dispatch(place: &Place, verb: Verb) -> Result<(), PluginError> {
     let (client, namespace) = connect(place).await?;
-    match verb {
+    let reader = |name| ClusterReader { client: &client, namespace: &namespace, name };
+    match &verb {
         Verb::Status(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            if how.watch { watch(&reader, &how).await } else { once(&reader, &how).await }
+            if how.watch {
+                watch(&reader(&how.name), how).await
+            } else {
+                once(&reader(&how.name), how).await
+            }
         }
-        Verb::Report(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            report::report(&reader, &how).await
-        }
-        Verb::Transfer { name, to } => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &name };
-            transfer(&reader, to).await
-        }
-        Verb::Scrub { name, wait } => {
-            scrub::scrub(&ClusterReader { client: &client, namespace: &namespace, name: &name }, wait).await
-        }
-        Verb::App(how) => {
-            app::app(&ClusterReader { client: &client, namespace: &namespace, name: how.verb.name() }, &how)
-                .await
-        }
-        Verb::Backup(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            backup::backup(&reader, &how).await
-        }
+        Verb::Exec(how) => program::exec(&reader(&how.name), place, how).await,
+        Verb::Logs(how) => program::logs(&reader(&how.name), place, how).await,
+        Verb::Rollout(how) => rollout::rollout(&reader(how.name()), how).await,
+        Verb::Report(how) => report::report(&reader(&how.name), how).await,
+        Verb::Transfer { name, to } => transfer(&reader(name), to.clone()).await,
+        Verb::Scrub { name, wait } => scrub::scrub(&reader(name), *wait).await,
+        Verb::App(how) => app::app(&reader(how.verb.name()), how).await,
+        Verb::Backup(how) => backup::backup(&reader(&how.name), how).await,
         Verb::Quorum { name } => {
-            let found =
-                quorum::look(&ClusterReader { client: &client, namespace: &namespace, name: &name }).await?;
+            let found = quorum::look(&reader(name)).await?;
             output::line(&mut io::stdout(), quorum::render(&found).trim_end()).ok();
             Ok(())
         }
-        Verb::Recover(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            recover::recover(&reader, &how).await
-        }
-        Verb::Export(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            export::export(&reader, &how).await
-        }
-        Verb::Migrate(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            migrate::migrate(&reader, &how).await
-        }
-        Verb::Upload(how) => {
-            let reader = ClusterReader { client: &client, namespace: &namespace, name: &how.name };
-            upload::upload(&reader, &how).await
-        }
+        Verb::Recover(how) => recover::recover(&reader(&how.name), how).await,
+        Verb::Export(how) => export::export(&reader(&how.name), how).await,
+        Verb::Migrate(how) => migrate::migrate(&reader(&how.name), how).await,
+        Verb::Upload(how) => upload::upload(&reader(&how.name), how).await,
     }
 }
 
