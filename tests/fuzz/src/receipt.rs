@@ -76,6 +76,8 @@ fn announced(script: &[u8]) -> (Bytes, Transfer) {
 /// The receiver, and the sender that the script plays.
 struct Receipt {
     disk: SimDisk,
+    /// That of the current process, which remembers how far a large transfer is unpacked.
+    store: SnapshotStore,
     file: Bytes,
     transfer: Transfer,
     /// `None` if the disk failed when the stream began.
@@ -85,7 +87,7 @@ struct Receipt {
 
 impl Receipt {
     fn begin_stream(&mut self) {
-        self.incoming = store(&self.disk).incoming(self.transfer).ok();
+        self.incoming = self.store.incoming(self.transfer).ok();
     }
 
     fn offset(&self) -> u64 {
@@ -113,6 +115,10 @@ impl Receipt {
                 assert!(offset != before, "a piece that is due is refused")
             }
             Err(StoreError::BadPiece { .. }) => assert!(!is_good, "a good piece is refused"),
+            // A transfer that is announced as large is checked while it arrives, and then starts again.
+            Err(StoreError::Damaged { .. }) if len > 2 * original().len() as u64 => {
+                assert!(is_good && incoming.offset() == 0, "a damaged transfer goes on");
+            }
             Err(error) => assert!(matches!(error, StoreError::Io(_)), "{error}"),
         }
         assert!(is_good || incoming.offset() == before, "a piece that was refused counts");
@@ -159,6 +165,7 @@ impl Receipt {
         } else {
             self.disk.end_process();
         }
+        self.store = store(&self.disk);
         self.begin_stream();
         assert!(self.offset() <= self.transfer.len, "more is there than was announced");
     }
@@ -245,7 +252,7 @@ pub fn snapshot(script: &[u8]) {
             lose_power(&disk, &mut Random::new(u64::from(*what), 1))
         }
     }
-    let mut receipt = Receipt { disk, file, transfer, incoming: None, chance };
+    let mut receipt = Receipt { store: store(&disk), disk, file, transfer, incoming: None, chance };
     receipt.begin_stream();
     let steps = script.get(2..).unwrap_or_default().chunks_exact(4);
     let mut steps = steps.filter_map(|step| step.first_chunk::<4>().copied());

@@ -77,6 +77,10 @@ impl SnapshotStore {
         self.unpacking.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn unpacked_offset(&self, transfer: Transfer) -> u64 {
+        self.unpacking().as_ref().filter(|it| it.transfer == transfer).map_or(0, Unpacking::offset)
+    }
+
     /// Forgets the unpacked transfer if it is obsolete, and returns how many unfinished ones that has deleted.
     pub(super) fn discard_unpacking(
         &self,
@@ -94,8 +98,7 @@ impl Incoming {
     pub(super) fn open(store: &SnapshotStore, transfer: Transfer) -> Result<Self, StoreError> {
         let path = store.dir.join(transfer.file_name());
         let (file, offset) = if store.values.unpacks(transfer.len) {
-            let current = store.unpacking();
-            (None, current.as_ref().filter(|it| it.transfer == transfer).map_or(0, Unpacking::offset))
+            (None, store.unpacked_offset(transfer))
         } else {
             let file = if store.fs.exists(&path).naming("look for", &path)? {
                 store.fs.open(&path, OpenMode::ReadWrite).naming("open", &path)?
@@ -152,9 +155,10 @@ impl Incoming {
             return Err(StoreError::BadPiece { offset });
         }
         let Some(file) = &self.file else {
-            self.unpack(|unpacking| unpacking.write(&self.store, bytes, self.room()))?;
-            self.offset = end;
-            return Ok(());
+            let written = self.unpack(|unpacking| unpacking.write(&self.store, bytes, self.room()));
+            // After an error, the transfer may have kept the piece, or may start again.
+            self.offset = if written.is_ok() { end } else { self.store.unpacked_offset(self.transfer) };
+            return written;
         };
         self.room().retry(|| file.write_at(bytes, offset).naming("write", &self.path))?;
         self.offset = end;
