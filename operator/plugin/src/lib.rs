@@ -28,6 +28,7 @@ mod rollout;
 mod routers;
 mod run;
 mod scrub;
+mod shared_args;
 mod upload;
 mod view;
 

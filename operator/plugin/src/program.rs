@@ -16,9 +16,9 @@ use outrigger_resources::crd::singleton::ProgramState;
 use outrigger_resources::output;
 use tokio::time::{Instant, sleep};
 
-use super::args::{Place, duration, name};
 use super::cluster_reader::ClusterReader;
 use super::errors::PluginError;
+use super::shared_args::{Place, duration, name};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -19,9 +19,9 @@ use outrigger_text::printable;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::args::{duration, name};
 use super::cluster_reader::{ClusterReader, api_error};
 use super::errors::PluginError;
+use super::shared_args::{duration, name};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The operator's writes of the status conflict with a replacement.
