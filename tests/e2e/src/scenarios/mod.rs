@@ -215,7 +215,7 @@ pub(crate) const ALL: &[Scenario] = &[
         singleton_habits,
         "singleton-habits",
         240,
-        Alone("a busy machine would fail the program over, and add runs to the log"),
+        Alone("counts the runs of the program"),
         "a singleton's init container migrates its files, and exec, logs and rollout work as for a Deployment"
     ),
     scenario!(

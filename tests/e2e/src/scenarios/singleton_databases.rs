@@ -15,7 +15,6 @@ use tokio::try_join;
 
 use self::gitea::Gitea;
 use self::postgres::Postgres;
-use self::repositories::Repositories;
 use self::writers::Writers;
 use super::lost_node::link;
 use super::replace::{lose, renewed};
@@ -33,23 +32,16 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
     kubectl.run(&["label", "--overwrite", "namespace", kubectl.namespace(), restricted]).await?;
-    let (gitea, postgres) =
-        try_join!(Gitea::start(kubectl, world.repositories_mib), Postgres::start(kubectl))?;
+    if world.repositories_mib > 0 {
+        return repositories::run(kubectl, world.repositories_mib).await;
+    }
+    let (gitea, postgres) = try_join!(Gitea::start(kubectl), Postgres::start(kubectl))?;
     seen("Gitea and PostgreSQL take writes");
-    let repositories = match world.repositories_mib {
-        0 => None,
-        mebibytes => Some(Repositories::fill(&gitea, mebibytes).await?),
-    };
     let check = async |fault: &str| {
         let (issues, rows) =
             try_join!(gitea.check(), postgres.check()).with_context(|| format!("after {fault}"))?;
         let kept = format!("{issues} acknowledged issues and commits and {rows} rows are kept");
         seen(&format!("{kept} through {fault}, and both programs' checks pass"));
-        if let Some(repositories) = &repositories {
-            let pushes =
-                repositories.check(&gitea.cluster).await.with_context(|| format!("after {fault}"))?;
-            seen(&format!("so are all {pushes} acknowledged pushes"));
-        }
         anyhow::Ok(kept)
     };
 
@@ -91,10 +83,11 @@ async fn create(kubectl: &Kubectl, name: &str, mut container: Value, extra_mib: 
         .context("a container")?
         .extend(common.map(|(key, value)| (key.to_owned(), value)));
     let volumes = json!([{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}]);
-    let quota = 512 + 4 * extra_mib;
+    // The sizes that the guide recommends.
+    let quota = 512 + extra_mib * 23 / 10;
     let spec = json!({
         "consensus": {"quota": format!("{quota}Mi")},
-        "storage": {"size": format!("{}Mi", 2048 + 4 * quota)},
+        "storage": {"size": format!("{}Mi", 2048 + (quota * 5).div_ceil(4))},
         "replicas": 2,
         "arbiter": {},
         "singleton": {"container": "app", "files": {"volume": "data"}},

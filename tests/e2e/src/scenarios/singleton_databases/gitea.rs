@@ -26,7 +26,7 @@ const ADD_USER: &str =
 pub(super) struct Gitea {
     pub(super) cluster: Subject,
     pub(super) writers: Writers,
-    pub(super) api: Api,
+    api: Api,
 }
 
 #[derive(Clone)]
@@ -36,7 +36,16 @@ pub(super) struct Api {
 }
 
 impl Gitea {
-    pub(super) async fn start(kubectl: &Kubectl, extra_mib: u64) -> Result<Self> {
+    pub(super) async fn start(kubectl: &Kubectl) -> Result<Self> {
+        let (cluster, api) = Self::install(kubectl, 0).await?;
+        api.request("/user/repos", Some(json!({"name": "notes", "auto_init": true}))).await?;
+        let token = api.token.clone();
+        let write = move |address, number| Api { address, token: token.clone() }.write(number);
+        Ok(Self { writers: Writers::start(&cluster, write).await?, cluster, api })
+    }
+
+    /// Gitea with one user, and room for this many MiB more than the default allows.
+    pub(super) async fn install(kubectl: &Kubectl, extra_mib: u64) -> Result<(Subject, Api)> {
         let container = json!({
             "command": ["sh", "/gitea.sh"],
             "ports": [{"name": "http", "containerPort": HTTP_PORT}, {"name": "echo", "containerPort": UDP_PORT, "protocol": "UDP"}],
@@ -47,11 +56,9 @@ impl Gitea {
         let added = exec(&cluster, &active_pod(&cluster).await?, &add).await?;
         let token =
             added.split_whitespace().find(|word| word.len() == 40).with_context(|| added.clone())?.to_owned();
-        let api = Api { address: service(&cluster, HTTP_PORT).await?, token: token.clone() };
+        let api = Api { address: service(&cluster, HTTP_PORT).await?, token };
         api.get("/user").await?;
-        api.request("/user/repos", Some(json!({"name": "notes", "auto_init": true}))).await?;
-        let write = move |address, number| Api { address, token: token.clone() }.write(number);
-        Ok(Self { writers: Writers::start(&cluster, write).await?, cluster, api })
+        Ok((cluster, api))
     }
 
     /// A rolling update that adds `ignore` patterns which match stored files.

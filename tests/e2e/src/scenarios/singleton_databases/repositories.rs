@@ -1,4 +1,5 @@
 //! `--repositories-mib`: fills Gitea with incompressible repositories through `git push`, and keeps pushing during the faults.
+//! No other client runs then, because those would leave the pushes too little CPU time.
 //!
 //! Each push creates a branch with one commit. Git names objects by their hashes, so a push is kept if its branch exists and `fsck` passes.
 
@@ -11,10 +12,10 @@ use serde_json::json;
 
 use super::gitea::{Api, Gitea};
 use super::writers::{Writers, ensure_kept};
-use super::{active_pod, exec};
-use crate::kubectl::tell;
-use crate::seen;
+use super::{active_pod, cut_active_nodes, exec};
+use crate::kubectl::{Kubectl, tell};
 use crate::subject::{CHANGE, Subject};
+use crate::{Outcome, seen};
 
 /// The size of the pushes that fill the repositories, and how many of them each takes.
 const FILL_MIB: u64 = 16;
@@ -29,13 +30,30 @@ blob=$(head -c "$1"K /dev/urandom | git hash-object -w --stdin)
 commit=$(git commit-tree -m data "$(printf '100644 blob %s\tdata\n' "$blob" | git mktree)")
 exec timeout 120 git push --quiet "$2" "+$commit:refs/heads/$3""#;
 
-pub(super) struct Repositories {
+pub(super) async fn run(kubectl: &Kubectl, mebibytes: u64) -> Result<Outcome> {
+    let (cluster, api) = Gitea::install(kubectl, mebibytes).await?;
+    let repositories = Repositories::fill(&cluster, &api, mebibytes).await?;
+    cluster.patch(&json!({"template": {"metadata": {"annotations": {"version": "2"}}}})).await?;
+    seen(&format!(
+        "all {} acknowledged pushes are kept through a rolling update",
+        repositories.check(&cluster).await?
+    ));
+    cut_active_nodes(&[(&cluster, &repositories.writers)]).await?;
+    let note = format!(
+        "all {} acknowledged pushes are kept through a cut node",
+        repositories.check(&cluster).await?
+    );
+    kubectl.run(&["delete", "raftclusters", "--all", "--wait=false"]).await?;
+    Ok(Outcome { notes: vec![note], ..Outcome::default() })
+}
+
+struct Repositories {
     fills: u64,
     writers: Writers,
 }
 
 impl Repositories {
-    pub(super) async fn fill(Gitea { cluster, api, .. }: &Gitea, mebibytes: u64) -> Result<Self> {
+    async fn fill(cluster: &Subject, api: &Api, mebibytes: u64) -> Result<Self> {
         let fills = mebibytes.div_ceil(FILL_MIB);
         let create = async |name: &str| api.request("/user/repos", Some(json!({"name": name}))).await;
         for number in 0..fills {
@@ -56,7 +74,7 @@ impl Repositories {
     }
 
     /// Checks the directory of the pod that has taken over. Returns the number of acknowledged pushes.
-    pub(super) async fn check(&self, cluster: &Subject) -> Result<usize> {
+    async fn check(&self, cluster: &Subject) -> Result<usize> {
         let pod = active_pod(cluster).await?;
         let mut expected = vec![(LIVE.to_owned(), self.writers.after_progress().await?)];
         for index in 0..self.fills.div_ceil(FILLS_EACH) {
