@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from election import container, direct, hook
 from processes import holds, until
-from puppets import SOCKET, Client, puppet
+from puppets import SOCKET, Client, puppet, restart
 
 UNTIL_RELEASED = "open('asked', 'w').close()\nwhile not os.path.exists('../release'): time.sleep(0.01)"
 
@@ -132,3 +132,19 @@ def test_a_former_leader_leaves_after_its_grace_period_although_clients_keep_com
     with contextlib.closing(Visitors(old)):
         old.wrapper.child.terminate()
         assert old.wrapper.child.wait(15) == 143
+
+
+def test_a_program_that_waits_for_its_connections_to_close_does_not_stall_the_handover(start):
+    hosts, old = start(size=2)
+    old.command = lambda *words: ["sh", "-c", 'trap "" TERM; exec "$@"', "sh", *puppet(*words)]
+    restart(hosts, old)
+    new = hosts.all[1]
+    join(hosts, new, "true")
+    exit_on_close = "open('asked', 'w').close()\ntry: client.recv(1)\nfinally: os._exit(0)"
+    lingering = Client(old).send(exit_on_close)
+    until("the request", (old.directory / "asked").exists)
+    token = hosts.election()[0]
+    old.wrapper.child.terminate()
+    assert hosts.leader(after=token) is new
+    with pytest.raises(ConnectionResetError):
+        lingering.socket.recv(1)

@@ -129,6 +129,11 @@ impl<B> Run<B> {
         self.0.activity.is_busy()
     }
 
+    /// Resets the connections, because the program may be waiting for them to end before it exits.
+    pub fn reset(&self) {
+        self.0.stage.send_replace(Stage::Ended);
+    }
+
     /// Passes on the last responses of a program that has exited.
     pub async fn finish(self) {
         self.0.stage.send_replace(Stage::Exited);
@@ -143,7 +148,7 @@ impl<B> Run<B> {
 
 impl<B> Drop for Run<B> {
     fn drop(&mut self) {
-        self.0.stage.send_replace(Stage::Ended);
+        self.reset();
     }
 }
 

@@ -93,7 +93,8 @@ pub(super) struct Run {
     kill_at: Duration,
     /// When a planned stop was asked for.
     draining_since: Option<Duration>,
-    is_drained: bool,
+    /// When it could reach the program.
+    drained_at: Option<Duration>,
 }
 
 impl Run {
@@ -104,7 +105,7 @@ impl Run {
             cause: None,
             kill_at: Duration::MAX,
             draining_since: None,
-            is_drained: false,
+            drained_at: None,
         }
     }
 
@@ -114,13 +115,20 @@ impl Run {
 
     /// Whether a planned stop was asked for, and may now reach the program.
     pub(super) const fn is_drained(&self) -> bool {
-        self.is_drained
+        self.drained_at.is_some()
+    }
+
+    /// Whether the gate's connections have had their time. A program that waits for a WebSocket to close would keep new clients waiting.
+    pub(super) fn gives_up_clients(&self, now: Duration) -> bool {
+        self.drained_at.is_some_and(|at| now >= at + self.grace / 2)
     }
 
     pub(super) fn step(&mut self, seen: &Observed) -> Action {
         if seen.is_stopping || seen.is_handover_requested {
             let since = *self.draining_since.get_or_insert(seen.now);
-            self.is_drained |= !seen.has_busy_clients || seen.now >= since + DRAIN;
+            if !seen.has_busy_clients || seen.now >= since + DRAIN {
+                self.drained_at.get_or_insert(seen.now);
+            }
         }
         let is_deposed = seen.now >= seen.deadlines.terminate;
         self.cause = self.cause.or_else(|| first_cause(seen, is_deposed));
@@ -145,7 +153,7 @@ impl Run {
                 self.stage = Stage::Lingering { until: seen.now + LINGER };
                 Action::Wait
             }
-            Stage::Running if !self.is_drained => Action::Wait,
+            Stage::Running if !self.is_drained() => Action::Wait,
             Stage::Running => {
                 self.kill_at = seen.now + self.grace;
                 self.stage = Stage::PreStop;

@@ -276,6 +276,9 @@ impl Active<'_> {
         } else {
             gate.hold();
         }
+        if self.run.gives_up_clients(seen.now) {
+            clients.reset();
+        }
         clients.is_busy() && self.files_stage() == Stage::Serving
     }
 
