@@ -1,6 +1,9 @@
 """Warm standbys, and large changes of a singleton's files. tests/files/calls_model.py disturbs a standby at random."""
 
+import contextlib
+import mmap
 import os
+import sqlite3
 from pathlib import Path
 
 import pytest
@@ -60,3 +63,38 @@ def test_a_large_write_goes_no_faster_than_it_is_stored(start):
     holds("the program to wait", lambda: upload.stat().st_size <= 18 << 20, 1)
     host.link.heal()
     assert client.socket.recv(3) == b"ok\n" and (hosts.export() / "upload").read_bytes() == upload.read_bytes()
+
+
+def take_over(hosts, leader):
+    token = hosts.election()[0]
+    stop(leader)
+    return Client(hosts.leader(after=token))
+
+
+def test_a_database_shell_that_was_left_open_on_a_standby_deletes_no_commit(start):
+    hosts, leader = start(size=3)
+    commit = "db = sqlite3.connect('a.db', isolation_level=None); db.execute({!r}); db.close()".format
+    Client(hosts.leader()).do(commit("PRAGMA journal_mode=WAL")).do(commit("CREATE TABLE notes AS SELECT 1"))
+    standby = hosts.all[1]
+    join(hosts, standby)
+    with contextlib.closing(sqlite3.connect(standby.directory / "a.db")) as shell:
+        assert shell.execute("SELECT count(*) FROM notes").fetchone() == (1,)
+        until("the standby to remove the shell's WAL", lambda: not (standby.directory / "a.db-wal").exists())
+        client = take_over(hosts, leader).do(commit("INSERT INTO notes VALUES (2)"))
+    client.do("")
+    with contextlib.closing(sqlite3.connect(hosts.export() / "a.db")) as stored:
+        assert stored.execute("SELECT count(*) FROM notes").fetchone() == (2,)
+
+
+@pytest.mark.parametrize("is_mapped", [False, True], ids=["descriptor", "mapping"])
+def test_a_file_that_was_held_open_on_a_standby_changes_nothing_later(start, is_mapped):
+    hosts, leader = start(size=3)
+    Client(hosts.leader()).do(write("a", "'good'"))
+    join(hosts, hosts.all[1])
+    with (hosts.all[1].directory / "a").open("r+b", buffering=0) as file, mmap.mmap(file.fileno(), 0) if is_mapped else file as held:
+        if is_mapped:
+            held.write(b"ba")
+        client = take_over(hosts, leader)
+        held.write(b"d!")
+    client.do("assert open('a').read() == 'good'")
+    assert (hosts.export() / "a").read_text() == "good"

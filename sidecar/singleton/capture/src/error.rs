@@ -63,8 +63,8 @@ impl CaptureError {
 pub enum DirectoryError {
     /// It has files that are stored nowhere.
     #[error(
-        "{0:?} has files that outrigger elect did not put there, and every run begins by replacing them: pass a new directory, and store \
-         these files with `outrigger files import`"
+        "{0:?} has files that outrigger elect did not put there, or has lost its mark, and every run begins by replacing them: pass a new \
+         directory, and if these files are not stored yet, store them with `outrigger files import`"
     )]
     Foreign(PathBuf),
     /// It may be the only copy of another election's files.

@@ -9,6 +9,7 @@ mod contents;
 mod directory;
 mod error;
 mod filter;
+mod holders;
 mod mirror;
 mod monitor;
 mod mutant;

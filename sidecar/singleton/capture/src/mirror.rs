@@ -14,6 +14,7 @@ use rustix::fs::OFlags;
 
 use crate::contents::{Part, Source, open};
 use crate::error::DirectoryError;
+use crate::holders::held_files;
 use crate::monitor::Monitor;
 use crate::sqlite;
 use crate::staging::{Placement, Staging};
@@ -110,6 +111,18 @@ impl Mirror {
             self.witness.namespace.names = names;
         }
         self.witness.doubt.take().inspect(|_| self.witness.is_watching = false)
+    }
+
+    /// As [`Self::check`], but a file that another process holds is a reason too.
+    pub fn check_before_run(&mut self) -> Option<String> {
+        let namespace = &self.witness.namespace;
+        let root = &namespace.monitor.scope.root;
+        let files = held_files(root).into_iter().filter_map(|inode| namespace.file_of(inode));
+        let mut held = files.filter(|file| namespace.node(*file).is_some_and(|node| node.kind == Kind::File));
+        if let Some(path) = held.find_map(|file| Some(root.join(namespace.names.path(file)?))) {
+            self.witness.suspect(&path);
+        }
+        self.check()
     }
 
     /// Begins to load the state of a head that the tree [precedes](Tree::precedes). The witness is for [`Self::place`].

@@ -7,6 +7,7 @@
 mod place;
 mod update;
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io;
@@ -17,16 +18,18 @@ use std::os::unix::fs::{
 use std::path::{Path, PathBuf};
 
 use outrigger_files::{
-    BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
+    BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Inode, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
 };
 use outrigger_settings::files::Ignore;
 
 pub(crate) use self::place::Placement;
 use crate::error::DirectoryError;
+use crate::holders::held_files;
 use crate::scope::{OWN, Scope};
 use crate::spool::FileSpool;
 use crate::sqlite;
 use crate::swap::swap_within;
+use crate::threads::inode_of;
 
 /// Takes the patches of a loader. Dropping it removes what is left of them.
 #[derive(Debug)]
@@ -41,6 +44,8 @@ pub struct Staging {
     spool: FileSpool,
     /// The chunks in which a patch has continued a block that was not as expected.
     doubted: Table<ChunkId, ()>,
+    /// The files that other processes hold, and that are therefore replaced.
+    held: HashSet<Inode>,
 }
 
 impl Staging {
@@ -64,6 +69,7 @@ impl Staging {
             first_new: loader.first_new(),
             waiting: Table::default(),
             doubted: Table::default(),
+            held: HashSet::new(),
         })
     }
 
@@ -96,7 +102,8 @@ impl Staging {
 
     /// Links those files of an unverified directory that may have the right contents. They are looked for at their latest paths, and
     /// then at their former ones.
-    pub(crate) fn adopt_candidates(&self, root: &Path, loaded: &Loaded) {
+    pub(crate) fn adopt_candidates(&mut self, root: &Path, loaded: &Loaded) {
+        self.held = held_files(root);
         let mut real_parent = root.to_owned();
         let mut adopt = |entry: &Entry, path: PathBuf| {
             let path = root.join(path);
@@ -106,9 +113,11 @@ impl Staging {
                 return false;
             }
             real_parent = parent.to_owned();
-            path.symlink_metadata()
-                .is_ok_and(|found| found.is_file() && found.nlink() <= entry.names.len() as u64)
-                && fs::hard_link(&path, self.path(entry.file)).is_ok()
+            path.symlink_metadata().is_ok_and(|found| {
+                found.is_file()
+                    && found.nlink() <= entry.names.len() as u64
+                    && !self.held.contains(&inode_of(&found))
+            }) && fs::hard_link(&path, self.path(entry.file)).is_ok()
         };
         for (file, entry) in loaded.tree.entries().range(..self.first_new) {
             if entry.kind() == Kind::File && !loaded.names.path(file).is_some_and(|path| adopt(&entry, path))

@@ -118,7 +118,7 @@ impl<K: Keyspace> Files<K> {
             mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }
         for repairs in 0.. {
-            let Some(doubt) = mirror.check().filter(|_| repairs < MAX_REPAIRS) else { break };
+            let Some(doubt) = mirror.check_before_run().filter(|_| repairs < MAX_REPAIRS) else { break };
             warn(doubt);
             mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }

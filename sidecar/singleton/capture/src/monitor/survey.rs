@@ -4,18 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Weak;
 use std::time::Duration;
 
 use outrigger_files::Inode;
-use procfs::FromBufRead as _;
-use procfs::process::{MMPermissions, MMapPath, MemoryMaps};
 
 use super::Monitor;
+use crate::holders::mapped_files;
 use crate::sockets::Diagnostics;
 use crate::sqlite;
-use crate::threads::{Thread, inode_of};
+use crate::threads::Thread;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The mappings are read in every this many surveys. The filter reports a new one at once, unless `mprotect` makes it writable.
@@ -94,7 +93,7 @@ fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
     let mut is_complete = true;
     for process in processes {
         match Thread(*process).as_owner(|| fs::read(format!("/proc/{process}/maps"))) {
-            Ok(text) => found.extend(mapped_files(&text)),
+            Ok(text) => found.extend(mapped_files(&text, Path::new("/"))),
             Err(error) => is_complete &= error.kind() != io::ErrorKind::PermissionDenied,
         }
     }
@@ -109,21 +108,6 @@ fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
     for inode in before.symmetric_difference(&after) {
         state.watcher.changes.inodes.entry(*inode).or_default().is_unknown = true;
     }
-}
-
-/// On overlayfs and Btrfs, the numbers in `maps` are not those of `stat`, so the files are found by their paths.
-fn mapped_files(maps: &[u8]) -> Vec<Inode> {
-    let is_shared = |line: &&str| line.split(' ').nth(1).is_some_and(|mode| mode.ends_with('s'));
-    let shared = String::from_utf8_lossy(maps).lines().filter(is_shared).collect::<Vec<_>>().join("\n");
-    let all = MemoryMaps::from_buf_read(shared.as_bytes()).map(|maps| maps.0).unwrap_or_default();
-    let inode = |map: procfs::process::MemoryMap| {
-        let MMapPath::Path(path) = map.pathname else { return None };
-        let (major, minor) = (map.dev.0.unsigned_abs(), map.dev.1.unsigned_abs());
-        let listed = Inode { device: rustix::fs::makedev(major, minor), number: map.inode };
-        let is_wanted = map.perms.contains(MMPermissions::WRITE) && !sqlite::is_index(&path);
-        is_wanted.then(|| path.metadata().as_ref().map_or(listed, inode_of))
-    };
-    all.into_iter().filter_map(inode).collect()
 }
 
 fn survey_databases(monitor: &Monitor) {

@@ -103,6 +103,7 @@ impl<'a> Placement<'a> {
         let staged = staged_path.symlink_metadata()?;
         let is_equal = |existing: &Metadata| match entry.kind() {
             _ if inode_of(existing) == inode_of(&staged) => true,
+            _ if self.staging.held.contains(&inode_of(existing)) => false,
             // Links that are not stored must not tie it to another file.
             _ if existing.nlink() > 1 || entry.names.len() > 1 => false,
             Kind::File => {
