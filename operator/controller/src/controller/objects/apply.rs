@@ -127,6 +127,15 @@ impl<'a> Applier<'a> {
         self.foreign_pods = names;
     }
 
+    /// Whether somebody else's Service has this name. That is then an obstacle.
+    pub(crate) async fn is_service_taken(&mut self, name: &str) -> Result<bool, PassError> {
+        let named = format!("Service {}/{name}", self.namespace);
+        let live = self.api::<Service>().get_opt(name).await.doing(|| format!("reading {named}"))?;
+        let is_taken = live.is_some_and(|live| !self.is_ours(&live));
+        self.add_obstacles(is_taken.then_some(Obstacle::NameConflict(named)));
+        Ok(is_taken)
+    }
+
     /// Writes the voters' objects that differ.
     pub(crate) async fn voters(&mut self, children: &Children, reach: Reach) -> Result<(), PassError> {
         self.headless(children).await?;

@@ -121,10 +121,13 @@ pub(super) async fn objects(
         return Ok(Applied::default());
     }
     let Request { tools, wanted, owner, .. } = snapshot.request;
-    let (blueprint, reach) = (blueprint(snapshot, pool, pods), reach(snapshot, pool, pods));
+    let (blueprint, mut reach) = (blueprint(snapshot, pool, pods), reach(snapshot, pool, pods));
     let mut applier = Applier::new(&tools.client, wanted, &owner.uid, written, snapshot.acts());
     applier.add_obstacles(snapshot.security.peer.obstacles.iter().cloned());
     applier.wait_for_pods(pool.observed.foreign_pods.clone());
+    if let Some(service) = awaited_service(snapshot).filter(|_| reach.with_set) {
+        reach.with_set = !applier.is_service_taken(&service).await?;
+    }
     let is_unused = pool.wanted.replicas == 0 && pods == 0 && pool.observed.pods.is_empty();
     match pool.wanted.pool {
         Pool::Main => applier.voters(&build::children(blueprint), reach).await?,
@@ -140,6 +143,16 @@ pub(super) async fn objects(
         Pool::Learners => learners::apply(&mut applier, snapshot.request, pool, blueprint, reach).await?,
     }
     Ok(applier.finish())
+}
+
+/// The name that must be free before a new singleton gets its first pods: that of its leader Service.
+///
+/// A Service of that name is usually the one of the Deployment that the singleton replaces. It would select the new pods too, and send
+/// clients to pods in which the program does not run.
+fn awaited_service(Snapshot { request, objects, facts, .. }: &Snapshot<'_>) -> Option<String> {
+    let is_new = objects.main.set.is_none() && facts.founding.cluster().is_none();
+    let service = request.live.spec.effective_leader_service()?;
+    (is_new && request.wanted.singleton.is_some()).then(|| service.service_name(&request.wanted.name.0))
 }
 
 fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Blueprint<'a> {

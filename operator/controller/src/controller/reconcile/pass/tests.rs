@@ -142,6 +142,34 @@ async fn a_new_cluster_that_admits_no_client_is_not_started_and_names_the_line_t
 }
 
 #[tokio::test]
+async fn a_new_singleton_gets_no_pods_while_another_service_has_the_name_of_its_leader_service() {
+    let container =
+        json!({"name": "app", "image": "app", "command": ["/app"], "ports": [{"containerPort": 80}]});
+    let template = json!({"spec": {"containers": [container]}});
+    let spec =
+        json!({"singleton": {"container": "app"}, "leaderService": {"name": "old"}, "template": template});
+    let service = format!("{CORE}/services/old");
+    for is_new in [true, false] {
+        let api = api(&spec);
+        api.create_on_apply();
+        api.remove(SET);
+        api.put(&service, json!({"metadata": {"name": "old"}}));
+        if is_new {
+            let mut cluster = api.get(CLUSTER).unwrap();
+            cluster["status"] = json!({});
+            api.put(CLUSTER, cluster);
+        }
+        reconcile(&api).await;
+        let status = reconcile(&api).await;
+        assert!(message(&status, "NameConflict").unwrap().contains("Service shop/old"), "{status:?}");
+        assert_eq!(api.get(SET).is_none(), is_new);
+        api.remove(&service);
+        reconcile(&api).await;
+        assert_eq!(api.get(SET).unwrap()["spec"]["replicas"], 3);
+    }
+}
+
+#[tokio::test]
 async fn the_stateful_set_changes_whenever_a_pod_of_its_predecessor_is_gone() {
     let api = api(&json!({}));
     let terminating = |(name, owner): &(&str, &str)| {
