@@ -505,6 +505,17 @@ fn empty_object() -> serde_json::Value {
     serde_json::Value::Object(serde_json::Map::new())
 }
 
+/// How much of a volume a quota of mostly values takes, in percent of that quota.
+const VOLUME_PERCENT: u8 = 125;
+/// What such a volume needs in addition.
+const VOLUME_RESERVE_BYTES: u64 = 2 << 30;
+
+/// The `spec.storage.size` for a quota that is mostly values, such as a singleton's files.
+#[must_use]
+pub fn volume_bytes(quota_bytes: u64) -> u64 {
+    quota_bytes.saturating_mul(VOLUME_PERCENT.into()).div_ceil(100) + VOLUME_RESERVE_BYTES
+}
+
 /// A CEL rule: the volume holds the quota and `others`. A large quota is mostly values, which are on the volume once, and keys are in every snapshot.
 fn volume_rule(others: &[(f64, &str)]) -> String {
     let holds = |factor, fixed| {
@@ -514,5 +525,5 @@ fn volume_rule(others: &[(f64, &str)]) -> String {
             fixed,
         )
     };
-    format!("{} || {}", holds(1.25, 2 << 30), holds(4.0, 512 << 20))
+    format!("{} || {}", holds(f64::from(VOLUME_PERCENT) / 100.0, VOLUME_RESERVE_BYTES), holds(4.0, 512 << 20))
 }
