@@ -1,24 +1,34 @@
 //! `kubectl outrigger convert`: prints a RaftCluster for a Deployment or a StatefulSet. It reads only its input.
 //!
-//! What it cannot keep, and what is left to do, goes to standard error as *notes*. Where it would have to guess, it asks for a flag.
+//! Where it would have to guess, it asks for a flag. What would lose data or drop a restriction is a *problem*, and fails the command.
+//! Anything else that changes goes to standard error as a *note*.
 
+mod mesh;
 mod neighbors;
+mod release;
+mod services;
 mod singleton;
+mod sizes;
+mod storage;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod workload;
 mod yaml;
 
-use std::io;
-use std::path::PathBuf;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use outrigger_resources::crd::{API_VERSION, KIND};
+use outrigger_resources::cluster::validate::{Route, routes};
+use outrigger_resources::crd::{API_VERSION, KIND, RaftClusterSpec};
 use outrigger_resources::output;
 use outrigger_text::{error_chain, printable};
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use super::check::input::{self, Object};
+use self::release::Replacement;
+use super::check::input::{self, Manifest, Object};
 use super::check::{builtin, problems};
 
 const HELP: &str = "\
@@ -26,10 +36,11 @@ A workload with one replica becomes a singleton: two pods and an arbiter, of whi
 singleton's files, and its Service the leader Service. A StatefulSet with more replicas keeps its pods' names and PVCs.
 
 Examples:
-  kubectl get deployment,service -l app=notes -o yaml | kubectl outrigger convert -f - >notes.yaml
-  helm template notes ./chart | kubectl outrigger convert -f - --start-empty -- /app/server >notes.yaml
+  kubectl get deployment,service,pvc -l app=notes -o yaml | kubectl outrigger convert -f - >notes.yaml
+  helm template notes ./chart | kubectl outrigger convert --release -n shop -f - -- /app/server >release.yaml
 
-It exits with 1 if the result would be refused, or would drop a restriction of access. The result is printed all the same, so that you can edit it.";
+It exits with 1 if the result would be refused, would lose data, or would drop a restriction of access. Without --release, the result is printed \
+all the same, so that you can edit it.";
 
 /// `kubectl outrigger convert`.
 #[derive(clap::Args, Debug, Default)]
@@ -41,12 +52,24 @@ pub(super) struct Convert {
     /// Also read the subdirectories.
     #[arg(short = 'R', long)]
     recursive: bool,
+    /// Print the whole input, with a singleton in place of the workload and its Service, as a Helm post-renderer does.
+    #[arg(long)]
+    release: bool,
+    /// Leave out the admission policy that keeps a rollback from starting the old workload on its outdated files.
+    #[arg(long, requires = "release")]
+    no_rollback_guard: bool,
     /// The Deployment or StatefulSet, if the input has several.
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// Whether the program runs in one pod at a time [default: if the workload has one replica].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     singleton: Option<bool>,
+    /// A YAML file with more fields for the RaftCluster's spec, such as `backup`. It is applied as a merge patch.
+    #[arg(long, value_name = "FILE")]
+    spec_file: Option<PathBuf>,
+    /// The singleton's name [default: the workload's, with -ha under --release or if that name is taken].
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
     /// The singleton's container, if there are several.
     #[arg(long, value_name = "NAME")]
     container: Option<String>,
@@ -54,14 +77,36 @@ pub(super) struct Convert {
     #[arg(long, value_name = "VOLUME")]
     files: Option<String>,
     /// Store no files, and leave the volumes as they are.
-    #[arg(long, conflicts_with_all = ["files", "start_empty"])]
+    #[arg(long, conflicts_with_all = ["files", "start_empty", "size", "storage_class", "keep_init"])]
     no_files: bool,
     /// Start the program without files, instead of waiting for an import of the old ones.
     #[arg(long)]
     start_empty: bool,
+    /// How much the files may take, such as 2Gi [default: the size of their PVC].
+    #[arg(long, value_name = "QUANTITY", value_parser = sizes::parse)]
+    size: Option<u64>,
+    /// The StorageClass of the members' volumes [default: that of the files' PVC].
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    storage_class: Option<String>,
+    /// The mountPath of files that the program can lose, such as a cache. It gets an emptyDir. Repeatable.
+    #[arg(long, value_name = "PATH", value_delimiter = ',')]
+    scratch: Vec<String>,
+    /// Keep an init container that mounts the files' volume. It sees no stored file, and the stored files replace what it writes. Repeatable.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    keep_init: Vec<String>,
     /// The image's ENTRYPOINT, followed by its CMD unless the container has `args`. Needed if the container has no `command`.
     #[arg(last = true)]
     command: Vec<String>,
+}
+
+/// What was read.
+#[derive(Debug)]
+struct Input<'a> {
+    manifests: Vec<Manifest>,
+    /// The contents of `--spec-file`.
+    patch: Map<String, Value>,
+    /// The namespace of objects that name none.
+    namespace: Option<&'a str>,
 }
 
 /// A RaftCluster in the making.
@@ -70,15 +115,18 @@ struct Draft {
     metadata: Map<String, Value>,
     spec: Map<String, Value>,
     notes: Vec<String>,
-    /// What the result would change for the worse unless it is edited.
+    /// What the user must change in other objects. These are problems in a release, which is applied as it is, and otherwise notes.
+    tasks: Vec<String>,
+    /// What the result would change for the worse.
     problems: Vec<String>,
 }
 
 #[derive(Debug)]
 struct Converted {
-    cluster: Value,
+    /// The YAML to print.
+    output: String,
     notes: Vec<String>,
-    /// Why it would be refused.
+    /// Why it must not be applied.
     problems: Vec<String>,
 }
 
@@ -86,90 +134,192 @@ struct Converted {
 pub(super) fn convert(how: &Convert, namespace: Option<&str>) -> ExitCode {
     let report =
         |text: &str| output::line(&mut io::stderr(), &format!("kubectl outrigger: {}", printable(text))).ok();
-    let objects =
-        input::read_any(&how.filename, how.recursive, namespace).map_err(|error| error_chain(&error));
     let Ok(converted) =
-        objects.and_then(|objects| convert_objects(how, objects, namespace)).inspect_err(|error| {
+        read(how, namespace).and_then(|input| convert_input(how, &input)).inspect_err(|error| {
             report(error);
         })
     else {
         return ExitCode::FAILURE;
     };
-    let printed = output::line(&mut io::stdout(), yaml::write(&converted.cluster).trim_end());
-    for note in &converted.notes {
+    // A pipeline would apply a release whatever the exit code is.
+    let is_withheld = how.release && !converted.problems.is_empty();
+    let printed = if is_withheld { Ok(()) } else { write!(io::stdout(), "{}", converted.output) };
+    for note in converted.notes.iter().filter(|_| !is_withheld) {
         report(&format!("note: {note}"));
     }
     for problem in &converted.problems {
-        report(&format!("the result needs an edit: {problem}"));
+        report(&format!("error: {problem}"));
     }
     if printed.is_ok() && converted.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn convert_objects(
-    how: &Convert,
-    mut objects: Vec<Object>,
-    namespace: Option<&str>,
-) -> Result<Converted, String> {
+fn read<'a>(how: &Convert, namespace: Option<&'a str>) -> Result<Input<'a>, String> {
+    let manifests = |paths: &[PathBuf]| {
+        input::read_any(paths, how.recursive, namespace).map_err(|error| error_chain(&error))
+    };
+    let patch = |path: &Path| {
+        let mut objects = manifests(&[path.to_owned()])?.into_iter().flat_map(|manifest| manifest.objects);
+        match (objects.next().map(|object| object.value), objects.next()) {
+            (Some(Value::Object(fields)), None) => Ok(fields),
+            _ => {
+                Err(format!("--spec-file {}: write one YAML mapping, such as `backup: ...`", path.display()))
+            }
+        }
+    };
+    let patch = how.spec_file.as_deref().map(patch).transpose()?.unwrap_or_default();
+    Ok(Input { manifests: manifests(&how.filename)?, patch, namespace })
+}
+
+fn convert_input(how: &Convert, input: &Input<'_>) -> Result<Converted, String> {
+    let mut objects = Vec::from_iter(input.manifests.iter().flat_map(|it| &it.objects).cloned());
     objects.iter_mut().for_each(|object| yaml::drop_nulls(&mut object.value));
     let source = objects.remove(workload::find(&objects, how.workload.as_deref())?);
-    if let Some((own, given)) = source.namespace.as_deref().zip(namespace).filter(|(own, given)| own != given)
-    {
+    let namespaces = source.namespace.as_deref().zip(input.namespace);
+    if let Some((own, given)) = namespaces.filter(|(own, given)| own != given) {
         return Err(format!(
             "the workload is in the namespace {own}, but --namespace is {given}: leave out the flag, or change the input"
         ));
     }
+    if workload::is_singleton(&source, &objects, how.singleton)? {
+        return convert_singleton(how, input, source, objects);
+    }
+    if let Some(flag) = how.flag_for_singleton() {
+        return Err(format!("{flag} is only for a singleton: pass --singleton, or leave it out"));
+    }
     objects.retain(|other| other.shares_namespace(&source));
-    let is_singleton = workload::is_singleton(&source, &objects, how.singleton)?;
-    let mut draft = workload::draft(&source, is_singleton)?;
-    if is_singleton {
-        singleton::add(&mut draft, how, &source)?;
-        neighbors::take_service(&mut draft, &source, &mut objects);
-    } else if how.container.is_some() || how.files.is_some() || how.start_empty || !how.command.is_empty() {
-        return Err("--container, --files, --start-empty and a command are only for a singleton: pass --singleton, or leave them out".to_owned());
+    let mut draft = workload::draft(&source, false)?;
+    yaml::merge(&mut draft.spec, &input.patch);
+    neighbors::check(&mut draft, &source, &objects);
+    let cluster = draft.named(source.name().unwrap_or_default(), &source, &objects);
+    Ok(draft.finish(yaml::write(&cluster), false))
+}
+
+fn convert_singleton(
+    how: &Convert,
+    input: &Input<'_>,
+    mut source: Object,
+    all: Vec<Object>,
+) -> Result<Converted, String> {
+    let mut objects = Vec::from_iter(all.iter().filter(|other| other.shares_namespace(&source)).cloned());
+    volumes::make_scratch(&mut source.value, &how.scratch)?;
+    let mut draft = workload::draft(&source, true)?;
+    singleton::add(&mut draft, how, &source, &objects)?;
+    let service = services::take(&mut draft, &source, &mut objects);
+    if how.release && service.is_some() {
+        release::keep_leader_service(&mut draft);
     }
-    neighbors::note_affected(&mut draft, &source, &objects);
-    neighbors::note_claims(&mut draft, &source, &objects);
-    let name = source.name().unwrap_or_default();
-    let mut converted = draft.named(name, &source, &objects);
-    // Some of the cluster's own objects have its name, such as its StatefulSet. The application's may have that name too.
-    if is_singleton && !converted.problems.is_empty() {
-        let other = draft.named(&format!("{name}-ha"), &source, &objects);
-        if other.problems.len() < converted.problems.len() {
-            let conflict = converted.problems.iter().find(|problem| !other.problems.contains(problem));
-            let conflict =
-                conflict.and_then(|problem| problem.split(" has ").next()).unwrap_or_default().to_owned();
-            converted = other;
-            converted.notes.insert(
-                0,
-                format!(
-                    "the RaftCluster is named {name}-ha, because {conflict} has a name that it would need"
-                ),
-            );
-        }
+    yaml::merge(&mut draft.spec, &input.patch);
+    singleton::check_runtime(&mut draft);
+    mesh::check(&mut draft, &source, &all);
+    neighbors::check(&mut draft, &source, &objects);
+    let name = draft.choose_name(how, &source, &objects);
+    let cluster = draft.named(&name, &source, &objects);
+    if !how.release {
+        services::note_others(&mut draft, &source, &objects);
+        draft.notes.insert(0, neighbors::next_steps(&source, service.as_ref()));
+        return Ok(draft.finish(yaml::write(&cluster), false));
     }
-    Ok(converted)
+    let mut replacements = services::lead_to_leader(&mut draft, &name, &source, &objects);
+    replacements.extend(service.map(|old| Replacement { old, new: Vec::new() }));
+    let mut new = vec![cluster];
+    if draft.files_volume().is_some() && !how.no_rollback_guard {
+        new.extend(release::guard(&name, &source, &replacements)?);
+    }
+    replacements.push(Replacement { old: source, new });
+    draft.problems.extend(release::kept_by_helm(&replacements));
+    Ok(draft.finish(release::write(input, &replacements)?, true))
+}
+
+impl Convert {
+    /// The first argument that needs a singleton.
+    fn flag_for_singleton(&self) -> Option<&'static str> {
+        let given = [
+            ("--release", self.release),
+            ("--name", self.name.is_some()),
+            ("--container", self.container.is_some()),
+            ("--files", self.files.is_some()),
+            ("--start-empty", self.start_empty),
+            ("--size", self.size.is_some()),
+            ("--storage-class", self.storage_class.is_some()),
+            ("--scratch", !self.scratch.is_empty()),
+            ("--keep-init", !self.keep_init.is_empty()),
+            ("a command", !self.command.is_empty()),
+        ];
+        given.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
 }
 
 impl Draft {
-    /// The result under this name, checked as `kubectl outrigger check` would.
-    fn named(&self, name: &str, source: &Object, others: &[Object]) -> Converted {
+    fn files_volume(&self) -> Option<&str> {
+        self.spec.get("singleton")?.pointer("/files/volume")?.as_str()
+    }
+
+    /// How clients reach the program; none unless files are stored.
+    fn routes(&self) -> Vec<Route> {
+        RaftClusterSpec::deserialize(json!(self.spec)).as_ref().map(routes).unwrap_or_default()
+    }
+
+    /// Some of the cluster's own objects have its name, such as its StatefulSet. The application's may have that name too.
+    fn choose_name(&mut self, how: &Convert, source: &Object, others: &[Object]) -> String {
+        let own = source.name().unwrap_or_default().to_owned();
+        let suffixed = format!("{own}-ha");
+        if let Some(name) = &how.name {
+            return name.clone();
+        }
+        // In a release the name must not depend on the other objects. If an upgrade changed it, an empty cluster would replace this one.
+        if how.release {
+            return suffixed;
+        }
+        let [with_own, with_suffix] = [&own, &suffixed].map(|name| self.check(name, source, others).1.errors);
+        if with_suffix.len() >= with_own.len() {
+            return own;
+        }
+        let conflict = with_own.iter().find(|problem| !with_suffix.contains(problem));
+        let conflict = conflict.and_then(|problem| problem.split(" has ").next()).unwrap_or_default();
+        self.notes.insert(
+            0,
+            format!("the RaftCluster is named {suffixed}, because {conflict} has a name that it would need"),
+        );
+        suffixed
+    }
+
+    /// The RaftCluster under this name. What `kubectl outrigger check` would say about it is added to the draft.
+    fn named(&mut self, name: &str, source: &Object, others: &[Object]) -> Value {
+        let (cluster, builtin::Findings { errors, warnings }) = self.check(name, source, others);
+        self.problems.extend(errors);
+        self.notes.extend(warnings);
+        cluster
+    }
+
+    fn check(&self, name: &str, source: &Object, others: &[Object]) -> (Value, builtin::Findings) {
         let mut metadata = self.metadata.clone();
         metadata.insert("name".to_owned(), json!(name));
         let value = json!({"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": self.spec});
         let cluster = Object { source: source.source.clone(), value, namespace: source.namespace.clone() };
-        let builtin::Findings { errors, warnings } = builtin::check(&cluster.value);
-        let mut found = if errors.is_empty() { problems(&cluster, others) } else { errors };
-        found.extend_from_slice(&self.problems);
+        let mut found = builtin::check(&cluster.value);
+        if found.errors.is_empty() {
+            found.errors = problems(&cluster, others);
+        }
         // A singleton is created while the old StatefulSet still has the files to import.
         if self.spec.contains_key("singleton")
             && source.kind() == Some("StatefulSet")
             && source.name() == Some(name)
         {
-            found.push(format!(
-                "the StatefulSet {name} has the RaftCluster's name: choose another metadata.name"
+            found.errors.push(format!(
+                "the StatefulSet {name} has the RaftCluster's name: choose another with --name"
             ));
         }
-        Converted { cluster: cluster.value, notes: [self.notes.clone(), warnings].concat(), problems: found }
+        (cluster.value, found)
+    }
+
+    fn finish(self, output: String, is_release: bool) -> Converted {
+        let Self { mut notes, tasks, mut problems, .. } = self;
+        if is_release {
+            problems.extend(tasks)
+        } else {
+            notes.extend(tasks)
+        }
+        Converted { output, notes, problems }
     }
 }
 
@@ -180,4 +330,9 @@ fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// An object's kind and name, for messages.
+fn title(object: &Object) -> String {
+    format!("{} {}", object.kind().unwrap_or_default(), object.name().unwrap_or_default())
 }

@@ -29,7 +29,7 @@ pub(crate) enum InputError {
 }
 
 /// One object of the input.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Object {
     /// Its file, in messages.
     pub(crate) source: String,
@@ -67,13 +67,42 @@ impl Object {
     }
 }
 
+/// One file of the input.
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    pub(crate) text: String,
+    pub(crate) objects: Vec<Object>,
+    /// It has not even an empty list.
+    is_empty: bool,
+}
+
+impl Manifest {
+    /// `namespace` is that of objects that name none.
+    pub(crate) fn parse(source: &str, text: String, namespace: Option<&str>) -> Result<Self, InputError> {
+        let documents =
+            load::documents(&text).map_err(|error| InputError::Syntax(source.to_owned(), error))?;
+        let object = |value: Value| {
+            let own =
+                value.pointer("/metadata/namespace").and_then(Value::as_str).filter(|own| !own.is_empty());
+            Object { source: source.to_owned(), namespace: own.or(namespace).map(str::to_owned), value }
+        };
+        let is_empty = documents.iter().all(Value::is_null);
+        Ok(Self {
+            text,
+            objects: documents.into_iter().flat_map(load::objects).map(object).collect(),
+            is_empty,
+        })
+    }
+}
+
 /// All objects of these files and directories, in order. At least one is meant as a RaftCluster.
 pub(crate) fn read(
     paths: &[PathBuf],
     recursive: bool,
     namespace: Option<&str>,
 ) -> Result<Vec<Object>, InputError> {
-    let objects = read_any(paths, recursive, namespace)?;
+    let objects =
+        Vec::from_iter(read_any(paths, recursive, namespace)?.into_iter().flat_map(|it| it.objects));
     if !objects.iter().any(Object::is_cluster) {
         return Err(InputError::NoCluster(
             paths.iter().map(|path| source(path)).collect::<Vec<_>>().join(", "),
@@ -82,32 +111,24 @@ pub(crate) fn read(
     Ok(objects)
 }
 
-/// The same, whatever their kinds.
+/// The same for each file, whatever the kinds of its objects.
 pub(crate) fn read_any(
     paths: &[PathBuf],
     recursive: bool,
     namespace: Option<&str>,
-) -> Result<Vec<Object>, InputError> {
-    let mut objects = Vec::new();
+) -> Result<Vec<Manifest>, InputError> {
+    let mut manifests = Vec::new();
     for path in paths {
         let is_directory = path != Path::new("-") && path.is_dir();
         for file in if is_directory { files(path, recursive)? } else { vec![path.clone()] } {
-            let source = source(&file);
-            let documents =
-                load::documents(&text(&file)?).map_err(|error| InputError::Syntax(source.clone(), error))?;
-            if !is_directory && documents.iter().all(Value::is_null) {
-                return Err(InputError::Empty(source));
+            let manifest = Manifest::parse(&source(&file), text(&file)?, namespace)?;
+            if !is_directory && manifest.is_empty {
+                return Err(InputError::Empty(source(&file)));
             }
-            objects.extend(documents.into_iter().flat_map(load::objects).map(|value| {
-                let own = value
-                    .pointer("/metadata/namespace")
-                    .and_then(Value::as_str)
-                    .filter(|own| !own.is_empty());
-                Object { source: source.clone(), namespace: own.or(namespace).map(str::to_owned), value }
-            }));
+            manifests.push(manifest);
         }
     }
-    Ok(objects)
+    Ok(manifests)
 }
 
 fn source(path: &Path) -> String {

@@ -1,5 +1,9 @@
 //! Manifests in, a RaftCluster and notes out.
 
+mod mesh;
+mod release;
+mod volumes;
+
 use clap::Parser;
 use outrigger_resources::crd::load;
 
@@ -42,14 +46,12 @@ status: {replicas: 1}
 ---
 {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: own}, spec: {selector: {matchLabels: {app: notes}}}}
 ---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: own}, spec: {podSelector: {}}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: own}, spec: {podSelector: {}, policyTypes: [Egress]}}
 ---
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: notes}, spec: {accessModes: [ReadWriteOnce]}}
----
-apiVersion: batch/v1
-kind: CronJob
-metadata: {name: copy}
-spec: {jobTemplate: {spec: {template: {spec: {volumes: [{name: a, persistentVolumeClaim: {claimName: notes}}]}}}}}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: notes}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: other}, spec: {selector: {app: other}, ports: [{port: 1}]}}
 "#;
@@ -62,11 +64,39 @@ spec:
   replicas: 2
   serviceName: db-pods
   updateStrategy: {type: OnDelete}
-  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}
+  persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}
   template: {spec: {containers: [{name: db, image: db, command: [db], ports: [{containerPort: 1}], volumeMounts: [{name: data, mountPath: /d}]}]}}
   volumeClaimTemplates:
     - {apiVersion: v1, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}, status: {phase: Pending}}
 "#;
+
+/// It converts without a flag, also as a release.
+const WIKI: &str = r"
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: wiki}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: wiki}
+spec: {selector: {app: wiki}, ports: [{name: http, port: 80, targetPort: web}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: wiki}
+spec:
+  template:
+    metadata: {labels: {app: wiki}}
+    spec:
+      volumes: [{name: data, persistentVolumeClaim: {claimName: wiki}}]
+      containers:
+        - name: app
+          image: wiki:1
+          command: [/wiki]
+          ports: [{name: web, containerPort: 8080}]
+          volumeMounts: [{name: data, mountPath: /data}]
+";
 
 const CLAIM: &str = "persistentVolumeClaim: {claimName: notes}";
 const AUTOSCALER: &str = "---
@@ -80,22 +110,52 @@ struct Line {
     namespace: Option<String>,
 }
 
-fn run(manifests: &str, flags: &str) -> Result<Converted, String> {
-    let Line { how, namespace } =
-        Line::parse_from(["convert", "-f", "-"].into_iter().chain(flags.split_whitespace()));
-    let object = |value: Value| Object {
-        source: "in".to_owned(),
-        namespace: value["metadata"]["namespace"].as_str().map(str::to_owned),
-        value,
-    };
-    convert_objects(
-        &how,
-        load::documents(manifests).unwrap().into_iter().map(object).collect(),
-        namespace.as_deref(),
-    )
+#[derive(Debug)]
+struct Outcome {
+    output: String,
+    objects: Vec<Value>,
+    cluster: Value,
+    notes: Vec<String>,
+    problems: Vec<String>,
 }
 
-fn has_notes(converted: &Converted, expected: &[&str]) {
+fn run(manifests: &str, flags: &str) -> Result<Outcome, String> {
+    run_with(manifests, flags, "{}")
+}
+
+fn run_with(manifests: &str, flags: &str, patch: &str) -> Result<Outcome, String> {
+    let words = ["convert", "-f", "-"].into_iter().chain(flags.split_whitespace());
+    let Line { how, namespace } = Line::try_parse_from(words).map_err(|error| error.to_string())?;
+    let namespace = namespace.as_deref();
+    let manifests = vec![Manifest::parse("in", manifests.to_owned(), namespace).unwrap()];
+    let input = Input { manifests, patch: serde_yaml::from_str(patch).unwrap(), namespace };
+    let Converted { output, notes, problems } = convert_input(&how, &input)?;
+    let objects = load::documents(&output).unwrap();
+    let cluster = objects.iter().find(|object| object["kind"] == KIND).unwrap().clone();
+    Ok(Outcome { output, objects, cluster, notes, problems })
+}
+
+/// The spec of a conversion that has no problem.
+#[track_caller]
+fn spec_of(manifests: &str, flags: &str) -> Value {
+    let Outcome { mut cluster, problems, .. } = run(manifests, flags).unwrap();
+    assert_eq!(problems, [""; 0]);
+    cluster["spec"].take()
+}
+
+#[track_caller]
+fn is_refused(manifests: &str, flags: &str, expected: &str) {
+    let reasons = run(manifests, flags).map_or_else(|error| error, |outcome| outcome.problems.concat());
+    assert!(reasons.contains(expected), "{expected}: {reasons}");
+}
+
+/// [`WIKI`] with more fields of the pod, each on its own line.
+fn wiki_with(fields: &str) -> String {
+    fields.lines().fold(WIKI.to_owned(), |all, line| all + "      " + line + "\n")
+}
+
+#[track_caller]
+fn has_notes(converted: &Outcome, expected: &[&str]) {
     assert_eq!(converted.problems, [""; 0]);
     assert_eq!(converted.notes.len(), expected.len(), "{:#?}", converted.notes);
     for (note, part) in converted.notes.iter().zip(expected) {
@@ -107,20 +167,18 @@ fn has_notes(converted: &Converted, expected: &[&str]) {
 fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
     let converted = run(APP, "-n shop -- /notes").unwrap();
     let notes = [
+        "then delete the Deployment notes and the Service notes",
         "container logs",
-        "220 MiB",
-        "directory db",
+        "subPath db",
+        "no longer uses the PVC notes",
+        "sized for 1Gi",
         "spec.sessionAffinity",
-        "delete the old one",
         "its own pod's IP",
         "PodDisruptionBudget own",
-        "port 8090, replace that with gate-http",
-        "remove the Deployment notes",
-        "no longer uses the PVC notes",
-        "CronJob copy mounts that PVC",
+        "NetworkPolicy own restricts the egress",
     ];
     has_notes(&converted, &notes);
-    let Converted { cluster, .. } = converted;
+    let Outcome { cluster, .. } = converted;
     assert_eq!(
         cluster["metadata"],
         json!({"name": "notes", "namespace": "shop", "labels": {"app": "notes"}})
@@ -155,28 +213,21 @@ fn udp_ports_and_the_clients_addresses_are_kept() {
     let app = APP
         .replace("sessionAffinity: ClientIP", "type: LoadBalancer\n  externalTrafficPolicy: Local")
         .replace("nodePort: null}", "nodePort: null}, {name: dns, port: 53, protocol: UDP}");
-    let Converted { cluster, notes, problems } = run(&app, "-- a").unwrap();
+    let Outcome { cluster, notes, problems, .. } = run(&app, "-- a").unwrap();
     assert_eq!(problems, [""; 0]);
     assert_eq!(cluster["spec"]["leaderService"]["externalTrafficPolicy"], "Local");
     let notes = notes.concat();
-    assert!(notes.contains("port 53, replace that with gate-dns"), "{notes}");
+    assert_eq!(cluster["spec"]["leaderService"]["ports"][1]["protocol"], "UDP");
     assert!(!notes.contains("externalTrafficPolicy"), "{notes}");
 }
 
 #[test]
 fn a_worker_needs_no_port_and_gets_no_advice_about_clients() {
-    let worker = SET.replace("ports: [{containerPort: 1}], ", "");
+    let worker = SET.replace("ports: [{containerPort: 1}], ", "").replace("Delete}", "Retain}");
     let converted = run(&worker, "--singleton").unwrap();
     has_notes(
         &converted,
-        &[
-            "db-ha",
-            "RetentionPolicy",
-            "220 MiB",
-            "waits for its files",
-            "remove the StatefulSet",
-            "PVC data-db-0",
-        ],
+        &["delete the StatefulSet db", "db-ha", "waits for its files", "PVC data-db-0", "sized for 1Gi"],
     );
 }
 
@@ -196,13 +247,12 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
     has_notes(
         &converted,
         &[
+            "delete the StatefulSet db",
             "db-ha, because the StatefulSet db has",
-            "persistentVolumeClaimRetentionPolicy",
-            "220 MiB",
-            "no Service",
-            "its own pod's IP",
-            "remove the StatefulSet db",
             "PVC data-db-0: it starts without those files",
+            "sized for 1Gi",
+            "no Service",
+            "persistentVolumeClaimRetentionPolicy",
         ],
     );
     let spec = &converted.cluster["spec"];
@@ -249,12 +299,12 @@ fn what_a_live_object_has_gathered_does_not_reach_the_new_cluster() {
             "sessionAffinity: ClientIP",
             "loadBalancerSourceRanges: [10.0.0.0/8]\n  ipFamilyPolicy: RequireDualStack",
         );
-    let Converted { cluster, notes, problems } = run(&live, "-- a").unwrap();
+    let Outcome { cluster, notes, problems, .. } = run(&live, "-- a").unwrap();
     assert_eq!(problems, [""; 0]);
     assert_eq!(cluster["metadata"]["labels"], json!({"app": "notes"}));
     assert_eq!(cluster["spec"]["leaderService"]["ports"], json!([{"name": "http", "port": 8090}]));
     assert!(cluster["spec"]["paused"].is_null());
-    for expected in ["spec.paused is dropped", "both pods on the node worker-7", "spec.ipFamilyPolicy"] {
+    for expected in ["spec.paused is dropped", "all pods on the node worker-7", "spec.ipFamilyPolicy"] {
         assert!(notes.concat().contains(expected), "{expected}: {notes:#?}");
     }
 }
@@ -274,7 +324,7 @@ fn what_would_be_a_guess_needs_a_flag() {
         (format!("{APP}{AUTOSCALER}"), "-- a", "has a HorizontalPodAutoscaler: pass --singleton"),
         (APP.replace(CLAIM, "hostPath: {path: /srv}"), "-- a", "pass --files data if it holds"),
         (APP.to_owned(), "-- [/notes] [serve]", "leave out the brackets"),
-        (two_volumes, "-- a", "data, keys: name the one"),
+        (two_volumes, "-- a", "data (/data), keys (/k), and only one can be stored"),
         (APP.to_owned(), "--files keys -- a", "no writable mount"),
         (SET.to_owned(), "--singleton -- a", "has a command already"),
         (SET.to_owned(), "--files data", "only for a singleton"),
@@ -293,10 +343,51 @@ fn what_would_be_a_guess_needs_a_flag() {
         ),
         (APP.replace("sessionAffinity: ClientIP", "loadBalancerClass: internal"), "-- a", "may be public"),
         (APP.to_owned(), "--no-files -- a", "two nodes cannot mount the PVC notes"),
+        (APP.to_owned(), "-- /init", "s6-overlay"),
     ] {
         let problems = run(&manifests, flags).unwrap().problems;
         assert!(problems.concat().contains(expected), "{problems:?}");
     }
+}
+
+#[test]
+fn the_kubelet_expands_nothing_in_an_entrypoint() {
+    let app = APP.replace("args: [serve]", "args: [$(A)]");
+    let container = &spec_of(&app, "-- sh -c echo$$;$(A)")["template"]["spec"]["containers"][0];
+    assert_eq!(container["command"], json!(["sh", "-c", "echo$$$$;$$(A)"]));
+    assert_eq!(container["args"], json!(["$(A)"]));
+    let own = spec_of(&WIKI.replace("[/wiki]", "[$(A)]"), "");
+    assert_eq!(own["template"]["spec"]["containers"][0]["command"], json!(["$(A)"]));
+}
+
+#[test]
+fn the_arbiter_may_run_only_where_the_pods_may() {
+    let confinement = "nodeSelector: {pool: restricted}
+tolerations: [{key: pool, operator: Exists}]
+runtimeClassName: kata
+affinity:
+  nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: eu, operator: Exists}]}]}}
+  podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack, labelSelector: {matchLabels: {app: untrusted}}}]}";
+    let expected: Value = serde_yaml::from_str(confinement).unwrap();
+    assert_eq!(spec_of(&wiki_with(confinement), "")["arbiter"], json!({"template": {"spec": expected}}));
+    let free = "schedulerName: default-scheduler
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, podAffinityTerm: {topologyKey: rack}}]
+    requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack, labelSelector: {matchLabels: {app: wiki}}}]";
+    assert_eq!(spec_of(&wiki_with(free), "")["arbiter"], json!({}));
+}
+
+#[test]
+fn a_spec_file_is_merged_before_the_result_is_checked() {
+    let sandboxed = wiki_with("runtimeClassName: gvisor");
+    is_refused(&sandboxed, "", "gateOnly: true");
+    let outcome =
+        run_with(&sandboxed, "", "{singleton: {files: {gateOnly: true, waitForImport: null}}}").unwrap();
+    assert_eq!(outcome.problems, [""; 0]);
+    assert_eq!(outcome.cluster["spec"]["singleton"]["files"], json!({"volume": "data", "gateOnly": true}));
+    let problems = run_with(WIKI, "", "{bakup: {}}").unwrap().problems;
+    assert!(problems.concat().contains("spec.bakup: unknown field"), "{problems:?}");
 }
 
 #[test]

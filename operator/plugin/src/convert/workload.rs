@@ -1,23 +1,38 @@
 //! The fields that a RaftCluster shares with a Deployment or a StatefulSet.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{Selector, SelectorExt as _};
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use super::{Draft, text, yaml};
+use super::{Draft, items, text, yaml};
 use crate::check::input::Object;
 
-/// Labels and annotations with which a tool marks the old object as its own.
-const BOOKKEEPING: [&str; 10] = [
+/// Labels and annotations with which a tool marks the old object as its own, or records its state.
+const BOOKKEEPING: [&str; 17] = [
     "app.kubernetes.io/managed-by",
     "argocd.argoproj.io/instance",
     "argocd.argoproj.io/tracking-id",
     "cloud.google.com/neg-status",
     "deployment.kubernetes.io/",
     "helm.sh/chart",
+    "helm.sh/resource-policy",
     "helm.toolkit.fluxcd.io/name",
     "kubectl.kubernetes.io/last-applied-configuration",
     "kustomize.toolkit.fluxcd.io/name",
     "meta.helm.sh/",
+    "postrenderer.helm.sh/",
+    "pv.kubernetes.io/",
+    "volume.alpha.kubernetes.io/",
+    "volume.beta.kubernetes.io/",
+    "volume.kubernetes.io/",
+    "volumehealth.storage.kubernetes.io/",
 ];
+
+/// The fields of a pod that say where it may run. The arbiter stores the same data as the other members.
+const CONFINEMENT: [&str; 6] =
+    ["affinity", "nodeName", "nodeSelector", "runtimeClassName", "schedulerName", "tolerations"];
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// The position of the workload among the objects.
 pub(super) fn find(objects: &[Object], wanted: Option<&str>) -> Result<usize, String> {
@@ -39,6 +54,24 @@ pub(super) fn find(objects: &[Object], wanted: Option<&str>) -> Result<usize, St
 
 fn replicas(source: &Object) -> i64 {
     source.value.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
+}
+
+/// Whether a label selector matches the workload's pods.
+pub(super) fn is_selected(selector: Option<&Value>, source: &Object) -> bool {
+    let labels = source
+        .value
+        .pointer("/spec/template/metadata/labels")
+        .and_then(|labels| <_>::deserialize(labels).ok());
+    let selector = selector.and_then(|it| Selector::try_from(LabelSelector::deserialize(it).ok()?).ok());
+    selector.is_some_and(|selector| selector.matches(&labels.unwrap_or_default()))
+}
+
+/// The pod's volume of this name; null for a claim template.
+pub(super) fn pod_volume<'a>(workload: &'a Value, name: &str) -> &'a Value {
+    items(workload, "/spec/template/spec/volumes")
+        .iter()
+        .find(|volume| text(volume, "/name") == name)
+        .unwrap_or(&Value::Null)
 }
 
 pub(super) fn is_scaled_by(source: &Object, other: &Object) -> bool {
@@ -106,8 +139,32 @@ pub(super) fn draft(source: &Object, is_singleton: bool) -> Result<Draft, String
     }
     let replicas = if is_singleton { 2 } else { replicas(source) };
     draft.spec.insert("replicas".to_owned(), json!(replicas));
-    draft.spec.extend((replicas % 2 == 0).then(|| ("arbiter".to_owned(), json!({}))));
+    if replicas % 2 == 0 {
+        draft.spec.insert("arbiter".to_owned(), arbiter(source));
+    }
     Ok(draft)
+}
+
+fn arbiter(source: &Object) -> Value {
+    let pod = source.value.pointer("/spec/template/spec").and_then(Value::as_object);
+    let mut pod = pod.cloned().unwrap_or_default();
+    // Terms that only prefer a place, or spread the workload's own pods, confine nothing. The arbiter has its own preference for that.
+    if let Some(Value::Object(affinity)) = pod.get_mut("affinity")
+        && let Some(apart) = affinity.remove("podAntiAffinity")
+    {
+        let terms = items(&apart, &format!("/{REQUIRED}")).iter();
+        let terms = Vec::from_iter(terms.filter(|term| !is_selected(term.get("labelSelector"), source)));
+        affinity
+            .extend((!terms.is_empty()).then(|| ("podAntiAffinity".to_owned(), json!({REQUIRED: terms}))));
+    }
+    let defaults = [json!({}), json!([]), json!(""), json!("default-scheduler")];
+    pod.retain(|field, value| CONFINEMENT.contains(&field.as_str()) && !defaults.contains(value));
+    if pod.is_empty() { json!({}) } else { json!({"template": {"spec": pod}}) }
+}
+
+/// Whether Kubernetes deletes a StatefulSet's PVCs when that is deleted or scaled down.
+pub(super) fn deletes_claims(policy: &Value) -> bool {
+    ["/whenDeleted", "/whenScaled"].into_iter().any(|when| text(policy, when) == "Delete")
 }
 
 /// What changes without a field; `None` if nothing does that the user has chosen.
@@ -125,11 +182,8 @@ fn dropped(field: &str, value: &Value, is_singleton: bool) -> Option<&'static st
                 value.pointer("/rollingUpdate/partition").is_some_and(|partition| partition != 0);
             is_partitioned.then_some("instead of a partition, use the type OnDelete or spec.paused")
         }
-        "persistentVolumeClaimRetentionPolicy" => {
-            let deletes =
-                ["/whenDeleted", "/whenScaled"].into_iter().any(|when| text(value, when) == "Delete");
-            deletes.then_some("the PVCs are retained, so that you can go back; set it again afterwards")
-        }
+        "persistentVolumeClaimRetentionPolicy" => (!is_singleton && deletes_claims(value))
+            .then_some("the PVCs are retained, so that you can go back; set it again afterwards"),
         _ => Some("a RaftCluster has no such field"),
     }
 }

@@ -4,7 +4,7 @@
 //! strings without quotes.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use serde_path_to_error::Segment;
 
 /// Helm prints `annotations:` without a value, and kubectl `creationTimestamp: null`.
@@ -14,6 +14,21 @@ pub(super) fn drop_nulls(value: &mut Value) {
         fields.values_mut().for_each(drop_nulls);
     }
     value.as_array_mut().into_iter().flatten().for_each(drop_nulls);
+}
+
+/// Applies a JSON merge patch (RFC 7386): mappings are merged, a null removes a field, and any other value replaces it.
+pub(super) fn merge(target: &mut Map<String, Value>, patch: &Map<String, Value>) {
+    for (field, value) in patch {
+        if let Value::Object(inner) = value {
+            let mut merged = target.get(field).and_then(Value::as_object).cloned().unwrap_or_default();
+            merge(&mut merged, inner);
+            target.insert(field.clone(), Value::Object(merged));
+        } else if value.is_null() {
+            target.remove(field);
+        } else {
+            target.insert(field.clone(), value.clone());
+        }
+    }
 }
 
 /// Turns such strings into booleans and numbers where a pod template has those.
@@ -35,7 +50,7 @@ pub(super) fn typed_template(template: &Value) -> Value {
 }
 
 /// What kubectl makes of a text without quotes, if it is a boolean or an octal number.
-fn unquoted(text: &str) -> Option<Value> {
+pub(super) fn unquoted(text: &str) -> Option<Value> {
     match text.to_lowercase().as_str() {
         "y" | "yes" | "on" | "true" => Some(json!(true)),
         "n" | "no" | "off" | "false" => Some(json!(false)),

@@ -1,0 +1,155 @@
+//! The Services that select a singleton's pods. The main one becomes the leader Service, and no other may lead to the standby.
+
+use outrigger_resources::cluster::build::LEADER_LABEL;
+use outrigger_resources::cluster::validate::Route;
+use serde_json::{Map, Value, json};
+
+use super::release::Replacement;
+use super::workload::{is_selected, own_metadata};
+use super::{Draft, items, text};
+use crate::check::input::Object;
+
+/// A Service's fields that the API server fills in, or that the leader Service has.
+const IMPLIED: [&str; 7] =
+    ["allocateLoadBalancerNodePorts", "clusterIP", "clusterIPs", "ipFamilies", "ports", "selector", "type"];
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+/// Fields that clients or a load balancer may depend on to find the Service.
+const ADDRESSES: [&str; 2] = ["externalIPs", "loadBalancerIP"];
+
+/// Removes the workload's main Service from `objects`, and makes it the leader Service.
+pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>) -> Option<Object> {
+    let usable = objects.iter().enumerate().filter(|(_, object)| {
+        is_service_of(object, source) && !items(&object.value, "/spec/ports").is_empty()
+    });
+    let Some((index, _)) = usable.min_by_key(|(_, it)| (is_headless(it), it.name() != source.name())) else {
+        let containers = items(&source.value, "/spec/template/spec/containers");
+        // A worker has no clients.
+        if containers.iter().any(|container| !items(container, "/ports").is_empty()) {
+            draft.notes.push("the input has no Service for these pods. If there is one, add it and convert again, or it sends clients to the \
+                 standby too. Otherwise use the leader Service, which has the RaftCluster's name with -leader".to_owned());
+        }
+        return None;
+    };
+    let mut service = objects.remove(index);
+    // To Kubernetes, a target port of 0 means that there is none.
+    let ports = service.value.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
+    for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
+        port.retain(|field, value| field != "targetPort" || (*value != 0 && *value != ""));
+    }
+    let leader = leader_service(draft, &service);
+    draft.spec.insert("leaderService".to_owned(), Value::Object(leader));
+    if draft.routes().iter().any(|route| route.gate.is_some()) {
+        draft.notes.push("over TCP, the program sees its own pod's IP as every client's address, unless spec.leaderService has \
+             externalTrafficPolicy: Local".to_owned());
+    }
+    Some(service)
+}
+
+/// Names the other Services, for a user who edits them.
+pub(super) fn note_others(draft: &mut Draft, source: &Object, objects: &[Object]) {
+    for name in objects.iter().filter(|object| is_service_of(object, source)).filter_map(Object::name) {
+        draft.notes.push(format!(
+            "the Service {name} also selects the standby, where the program does not run: remove it, add the ports that you need to \
+             spec.leaderService under unique names, and send its clients and Ingresses there"
+        ));
+    }
+}
+
+/// Changes the other Services of a release, so that they select only the leader of the RaftCluster `cluster`.
+pub(super) fn lead_to_leader(
+    draft: &mut Draft,
+    cluster: &str,
+    source: &Object,
+    objects: &[Object],
+) -> Vec<Replacement> {
+    let routes = draft.routes();
+    let mut replacements = Vec::new();
+    for old in objects.iter().filter(|object| is_service_of(object, source)) {
+        let (name, mut new) = (old.name().unwrap_or_default(), old.value.clone());
+        if let Some(selector) = new.pointer_mut("/spec/selector") {
+            *selector = json!({LEADER_LABEL: cluster});
+        }
+        // The cluster's NetworkPolicy closes the program's own port if the leader Service has a route to it.
+        for port in new.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
+            let Some(route) = routes.iter().find(|route| is_target(route, port)) else { continue };
+            if route.gate.is_some() && is_headless(old) {
+                draft.notes.push(format!(
+                    "the headless Service {name} leads to the program's port {}, which is closed: send its clients to the leader Service",
+                    route.program
+                ));
+                continue;
+            }
+            if route.gate.is_some() && text(&old.value, "/spec/externalTrafficPolicy") == "Local" {
+                draft.problems.push(format!(
+                    "the Service {name} would lose its clients' addresses at the gate of port {}: make it the only Service for that port",
+                    route.program
+                ));
+            }
+            if let Value::Object(port) = port {
+                port.insert("targetPort".to_owned(), json!(route.name));
+            }
+        }
+        replacements.push(Replacement { old: old.clone(), new: vec![new] });
+    }
+    replacements
+}
+
+fn is_target(route: &Route, port: &Value) -> bool {
+    let target = port.get("targetPort").filter(|it| **it != 0 && **it != "").or_else(|| port.get("port"));
+    port.get("protocol").and_then(Value::as_str).unwrap_or("TCP") == route.protocol
+        && target.is_some_and(|it| {
+            *it == route.program || route.program_name.as_ref().is_some_and(|name| it == name)
+        })
+}
+
+fn is_headless(service: &Object) -> bool {
+    text(&service.value, "/spec/clusterIP") == "None"
+}
+
+fn is_service_of(object: &Object, source: &Object) -> bool {
+    let selector = object
+        .value
+        .pointer("/spec/selector")
+        .filter(|it| it.as_object().is_some_and(|labels| !labels.is_empty()));
+    object.kind() == Some("Service")
+        && is_selected(selector.map(|labels| json!({"matchLabels": labels})).as_ref(), source)
+}
+
+fn leader_service(draft: &mut Draft, service: &Object) -> Map<String, Value> {
+    let has_ranges =
+        service.value.pointer("/metadata/annotations").is_some_and(|all| all.get(SOURCE_RANGES).is_some());
+    let name = service.name().unwrap_or_default();
+    let mut leader = Map::from_iter([("name".to_owned(), json!(name))]);
+    leader.extend(
+        Some(own_metadata(&service.value))
+            .filter(|it| !it.is_empty())
+            .map(|it| ("metadata".to_owned(), Value::Object(it))),
+    );
+    for (field, value) in service.value.get("spec").and_then(Value::as_object).into_iter().flatten() {
+        let is_default = ["None", "Cluster", "SingleStack", ""].iter().any(|default| value == default)
+            || *value == json!([]);
+        if matches!(field.as_str(), "ports" | "type") || (field == "externalTrafficPolicy" && !is_default) {
+            leader.insert(field.clone(), value.clone());
+        } else if field == "loadBalancerSourceRanges" && !is_default && !has_ranges {
+            draft.problems.push(format!(
+                "the leader Service has no loadBalancerSourceRanges, so anybody could reach {name}: set the ranges in its annotation \
+                 {SOURCE_RANGES} if your cloud honors that, or use the type ClusterIP behind an Ingress"
+            ));
+        } else if field == "loadBalancerClass" && !is_default {
+            draft.problems.push(format!(
+                "the leader Service has no loadBalancerClass, so {name} would get the default load balancer, which may be public: use the \
+                 type ClusterIP behind an Ingress"
+            ));
+        } else if ADDRESSES.contains(&field.as_str()) && !is_default {
+            draft.tasks.push(format!(
+                "the leader Service has no {field}, so {name} would lose the address {value}: remove the field, and request the address with \
+                 your load balancer's annotation"
+            ));
+        } else if !IMPLIED.contains(&field.as_str()) && !is_default {
+            draft.notes.push(format!(
+                "spec.{field} of the Service {name} is dropped, because the leader Service has no such field"
+            ));
+        }
+    }
+    leader
+}

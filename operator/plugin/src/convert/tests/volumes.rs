@@ -1,0 +1,174 @@
+//! What becomes of the volumes, their PVCs and their sizes.
+
+use super::*;
+
+const MOUNT: &str = "{name: data, mountPath: /data}";
+const MODES: &str = "accessModes: [ReadWriteOnce]";
+const PVC: &str = "kind: PersistentVolumeClaim\nmetadata: {name: wiki";
+
+#[test]
+fn the_members_volumes_have_the_class_and_the_annotations_of_the_pvc() {
+    let live = WIKI.replace(MODES, "storageClassName: encrypted, volumeName: pv-1").replace(
+        PVC,
+        &format!(
+            "{PVC}, labels: {{app.kubernetes.io/instance: wiki, backup: daily}}, annotations: {{px/secure: 'true', \
+             pv.kubernetes.io/bound-by-controller: 'yes', volume.kubernetes.io/selected-node: worker-1}}"
+        ),
+    );
+    let metadata = json!({"labels": {"backup": "daily"}, "annotations": {"px/secure": "true"}});
+    assert_eq!(
+        spec_of(&live, "")["storage"],
+        json!({"storageClassName": "encrypted", "size": "5Gi", "metadata": metadata})
+    );
+    let beta =
+        WIKI.replace(PVC, &format!("{PVC}, annotations: {{volume.beta.kubernetes.io/storage-class: old}}"));
+    assert_eq!(spec_of(&beta, "")["storage"], json!({"storageClassName": "old", "size": "5Gi"}));
+    let generic = "ephemeral: {volumeClaimTemplate: {spec: {storageClassName: safe, resources: {requests: {storage: 1Gi}}}}}";
+    let generic = WIKI.replace("persistentVolumeClaim: {claimName: wiki}", generic);
+    assert_eq!(
+        spec_of(&generic, "--files data")["storage"],
+        json!({"storageClassName": "safe", "size": "5Gi"})
+    );
+    let set = SET.replace(MODES, "storageClassName: fast").replace("Delete}", "Retain}");
+    assert_eq!(spec_of(&set, "--singleton")["storage"]["storageClassName"], "fast");
+}
+
+#[test]
+fn a_class_that_is_unknown_or_provisions_nothing_must_be_named() {
+    let missing = WIKI.replace("claimName: wiki", "claimName: other");
+    is_refused(&missing, "", "the PVC other is not in the input");
+    is_refused(&missing, "--size 1Gi", "the PVC other is not in the input");
+    assert_eq!(
+        spec_of(&missing, "--size 100Mi --storage-class fast")["storage"],
+        json!({"storageClassName": "fast"})
+    );
+    for binding in ["storageClassName: ''", "volumeName: pv-1", "selector: {matchLabels: {disk: a}}"] {
+        let bound = WIKI.replace(MODES, binding);
+        is_refused(&bound, "", "the PVC wiki binds an existing volume");
+        assert_eq!(spec_of(&bound, "--storage-class fast")["storage"]["storageClassName"], "fast");
+    }
+}
+
+#[test]
+fn the_quota_and_the_volumes_hold_what_the_pvc_did() {
+    for (size, quota, volume) in [
+        ("220Mi", Value::Null, Value::Null),
+        ("500M", json!("1097Mi"), Value::Null),
+        ("1073741824", json!("2356Mi"), json!("5Gi")),
+        ("10Gi", json!("23Gi"), json!("31Gi")),
+        ("25Gi", json!("58880Mi"), json!("74Gi")),
+    ] {
+        let spec = spec_of(&WIKI.replace("1Gi", size), "");
+        assert_eq!([&spec["consensus"]["quota"], &spec["storage"]["size"]], [&quota, &volume], "{size}");
+    }
+    let large = WIKI.replace("1Gi", "100Gi");
+    is_refused(&large, "", "at most 25Gi): pass --size");
+    assert_eq!(spec_of(&large, "--size 20Gi")["storage"]["size"], "60Gi");
+    for size in ["2", "500m", "2GB", "26Gi"] {
+        is_refused(WIKI, &format!("--size {size}"), "invalid value");
+    }
+}
+
+#[test]
+fn the_container_gets_room_for_the_wrapper_and_the_files() {
+    let resources = |manifests: &str, flags: &str| {
+        spec_of(manifests, flags)["template"]["spec"]["containers"][0]["resources"].take()
+    };
+    assert_eq!(resources(WIKI, ""), json!({"requests": {"ephemeral-storage": "2112Mi"}}));
+    let limited = wiki_with(
+        "    resources: {requests: {memory: 100Mi}, limits: {memory: 1Gi, ephemeral-storage: 50Mi}}",
+    );
+    assert_eq!(
+        resources(&limited, ""),
+        json!({"requests": {"memory": "164Mi"}, "limits": {"memory": "1088Mi", "ephemeral-storage": "2162Mi"}})
+    );
+    assert_eq!(
+        resources(&limited, "--size 2Gi")["limits"],
+        json!({"memory": "1152Mi", "ephemeral-storage": "4210Mi"})
+    );
+    let beside = wiki_with("  - {name: logs, image: logs, resources: {limits: {ephemeral-storage: 10Mi}}}");
+    assert_eq!(resources(&beside, ""), json!({"limits": {"ephemeral-storage": "2112Mi"}}));
+    let whole = spec_of(&wiki_with("resources: {limits: {memory: 1Gi}}"), "");
+    assert_eq!(whole["template"]["spec"]["resources"]["limits"]["memory"], "1216Mi");
+    let bounded = spec_of(
+        &WIKI.replace("persistentVolumeClaim: {claimName: wiki}", "emptyDir: {sizeLimit: 1Gi}"),
+        "--files data",
+    );
+    assert_eq!(bounded["template"]["spec"]["volumes"][0]["emptyDir"]["sizeLimit"], "2Gi");
+    assert_eq!(bounded["consensus"]["quota"], "2356Mi");
+}
+
+#[test]
+fn an_init_container_that_mounts_the_files_stays_only_on_request() {
+    let init =
+        |name: &str, mounts: &str| format!("  - {{name: {name}, image: a, volumeMounts: [{mounts}]}}\n");
+    let read_only = MOUNT.replace('}', ", readOnly: true}");
+    let all = [init("chown", MOUNT), init("migrate", MOUNT), init("wait", ""), init("read", &read_only)];
+    let wiki = wiki_with(&format!("initContainers:\n{}", all.concat()));
+    let problems = run(&wiki, "--keep-init chown").unwrap().problems;
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert!(
+        problems[0].contains("--keep-init migrate") && problems[1].contains("--keep-init read"),
+        "{problems:?}"
+    );
+    let spec = spec_of(&wiki, "--keep-init chown,migrate --keep-init read");
+    assert_eq!(items(&spec, "/template/spec/initContainers").len(), 4);
+    is_refused(&wiki, "--keep-init chwon", "--keep-init chwon: the pod has no such init container");
+}
+
+#[test]
+fn a_second_directory_is_refused_unless_the_program_can_lose_it() {
+    let logs = "{name: data, mountPath: /var/log, subPath: logs}";
+    let wiki = wiki_with(&format!(
+        "  - {{name: ship, image: a, volumeMounts: [{}]}}",
+        logs.replace("/var/log", "/in")
+    ))
+    .replace(MOUNT, &format!("{{name: data, mountPath: /data, subPath: db}}, {logs}"));
+    is_refused(&wiki, "--container app", "mounts the volume data at /data, /var/log");
+    let pod = &spec_of(&wiki, "--scratch /var/log/")["template"]["spec"];
+    assert_eq!(
+        pod["volumes"],
+        json!([{"name": "scratch-0", "emptyDir": {}}, {"name": "data", "emptyDir": {}}])
+    );
+    let mounted = ["0/volumeMounts/0", "0/volumeMounts/1", "1/volumeMounts/0"]
+        .map(|it| text(pod, &format!("/containers/{it}/name")));
+    assert_eq!(mounted, ["data", "scratch-0", "scratch-0"]);
+    is_refused(&wiki, "--scratch /var/lgo", "use one of /data, /var/log, /in");
+    is_refused(&wiki.replace("/in", "/data"), "--scratch /data", "different directories");
+
+    let set = SET.replace("Delete}", "Retain}").replace("/d}]", "/d}, {name: wal, mountPath: /wal}]")
+        + "    - {metadata: {name: wal}}";
+    is_refused(&set, "--singleton", "data (/d), wal (/wal)");
+    is_refused(&set, "--singleton --files data", "new, empty PVC for the volume wal");
+    assert!(spec_of(&set, "--singleton --scratch /wal")["volumeClaimTemplates"].is_null());
+
+    let host = WIKI
+        .replace(MOUNT, &format!("{MOUNT}, {{name: host, mountPath: /h}}"))
+        .replace("volumes: [", "volumes: [{name: host, hostPath: {path: /h}}, ");
+    is_refused(&host, "--files data", "its own node's files in the volume host");
+    assert_eq!(
+        spec_of(&host.replace("mountPath: /h", "mountPath: /h, readOnly: yes"), "")["singleton"]["files"]["volume"],
+        "data"
+    );
+}
+
+#[test]
+fn what_cannot_be_stored_or_would_lose_the_old_files_is_refused_by_name() {
+    let file = WIKI.replace("mountPath: /data", "mountPath: /srv/app.db, subPath: app.db");
+    is_refused(&file, "", "the subPath app.db of the volume data looks like a file");
+    assert_eq!(spec_of(&file, "--files data")["singleton"]["files"]["volume"], "data");
+    is_refused(
+        &WIKI.replace("volumeMounts", "volumeDevices").replace("mountPath", "devicePath"),
+        "",
+        "block device",
+    );
+    is_refused(SET, "--singleton", "would delete the PVC data-db-0 with the StatefulSet db");
+    let pod = "{volumes: [{name: a, persistentVolumeClaim: {claimName: wiki}}]}";
+    let job = format!(
+        "{WIKI}---\n{{kind: CronJob, metadata: {{name: copy}}, spec: {{jobTemplate: {{spec: {{template: {{spec: {pod}}}}}}}}}}}"
+    );
+    is_refused(&job, "", "the CronJob copy mounts the PVC wiki");
+    let own =
+        format!("{WIKI}---\n{{kind: Pod, metadata: {{name: wiki-1, ownerReferences: [{{}}]}}, spec: {pod}}}");
+    assert_eq!(run(&own, "").unwrap().problems, [""; 0]);
+}

@@ -1,0 +1,262 @@
+//! Decides what becomes of each volume of a singleton. One is stored, and the loss of any other's files needs the user's word.
+
+use std::path::Path;
+
+use serde_json::{Map, Value, json};
+
+use super::workload::pod_volume;
+use super::{Convert, Draft, items, storage, text, yaml};
+use crate::check::input::Object;
+
+/// The kinds of volumes whose files end with the pod, or that no program writes.
+const TEMPORARY: [&str; 8] =
+    ["configMap", "downwardAPI", "emptyDir", "ephemeral", "gitRepo", "image", "projected", "secret"];
+const CONTAINERS: [&str; 2] = ["/spec/template/spec/initContainers", "/spec/template/spec/containers"];
+const VOLUMES: &str = "/spec/template/spec/volumes";
+const TEMPLATES: &str = "/spec/volumeClaimTemplates";
+
+/// The names of the volumes that outlast a pod.
+pub(super) fn persistent(workload: &Value) -> Vec<&str> {
+    // Kubernetes has many kinds of network volumes, so every kind counts unless it is known to be temporary.
+    let is_persistent = |volume: &&Value| {
+        let mut kinds = volume.as_object().into_iter().flat_map(Map::keys);
+        let has_data = kinds.any(|kind| kind != "name" && !TEMPORARY.contains(&kind.as_str()));
+        let is_file = ["File", "FileOrCreate", "Socket", "CharDevice", "BlockDevice"]
+            .contains(&text(volume, "/hostPath/type"));
+        let is_written = containers(workload).any(|container| writes(container, text(volume, "/name")));
+        volume.get("persistentVolumeClaim").is_some() || (has_data && !is_file && is_written)
+    };
+    let volumes = items(workload, VOLUMES).iter().filter(is_persistent).map(|volume| text(volume, "/name"));
+    volumes.chain(items(workload, TEMPLATES).iter().map(|claim| text(claim, "/metadata/name"))).collect()
+}
+
+pub(super) fn writes(container: &Value, volume: &str) -> bool {
+    // kubectl reads an unquoted `yes` or `on` as true.
+    let is_true =
+        |value: &Value| value == true || value.as_str().and_then(yaml::unquoted) == Some(json!(true));
+    mounts(container, volume).any(|mount| !mount.get("readOnly").is_some_and(is_true))
+}
+
+/// Gives each mount of `--scratch` an emptyDir, in every container that has the same directory.
+pub(super) fn make_scratch(workload: &mut Value, paths: &[String]) -> Result<(), String> {
+    let directory = |mount: &Value| [text(mount, "/name"), sub_path(mount)].map(str::to_owned);
+    for (number, path) in paths.iter().enumerate() {
+        let all =
+            Vec::from_iter(containers(workload).flat_map(|container| items(container, "/volumeMounts")));
+        let mut found = all
+            .iter()
+            .filter(|it| Path::new(text(it, "/mountPath")) == Path::new(path))
+            .map(|it| directory(it));
+        let Some(old) = found.next() else {
+            let paths = Vec::from_iter(all.iter().map(|mount| text(mount, "/mountPath")));
+            return Err(format!(
+                "--scratch {path}: no container has that mountPath; use one of {}",
+                paths.join(", ")
+            ));
+        };
+        let [volume, _] = &old;
+        if found.any(|other| other != old) {
+            return Err(format!(
+                "--scratch {path}: the containers mount different directories there; change one mountPath"
+            ));
+        }
+        if !persistent(workload).contains(&volume.as_str()) {
+            return Err(format!(
+                "--scratch {path}: the volume {volume} is not persistent; leave out the flag"
+            ));
+        }
+        let name = json!(format!("scratch-{number}"));
+        for list in CONTAINERS {
+            let mounts =
+                items_mut(workload, list).flat_map(|container| items_mut(container, "/volumeMounts"));
+            for mount in mounts.filter(|mount| directory(mount) == old).filter_map(Value::as_object_mut) {
+                mount.insert("name".to_owned(), name.clone());
+            }
+        }
+        let is_used = containers(workload).any(|container| mounts(container, volume).next().is_some());
+        if let Some(Value::Object(spec)) = workload.get_mut("spec") {
+            replace(spec, if is_used { "" } else { volume }, json!({"name": name, "emptyDir": {}}));
+        }
+    }
+    Ok(())
+}
+
+/// The volume to store. The wrapper stores one directory and knows its files by their paths, so the volume must have one mount.
+pub(super) fn choose<'a>(
+    how: &'a Convert,
+    workload: &'a Value,
+    container: &Value,
+) -> Result<Option<&'a str>, String> {
+    let written = Vec::from_iter(persistent(workload).into_iter().filter(|volume| writes(container, volume)));
+    let paths =
+        |volume: &str| Vec::from_iter(mounts(container, volume).map(|it| text(it, "/mountPath"))).join(", ");
+    if let Some(device) = items(container, "/volumeDevices").first().filter(|_| !how.no_files) {
+        return Err(format!(
+            "the container uses the volume {} as a block device, which cannot be stored: mount a file system, or pass --no-files",
+            text(device, "/name")
+        ));
+    }
+    let volume = match (how.files.as_deref(), written.as_slice()) {
+        _ if how.no_files => return Ok(None),
+        (Some(volume), _) if !writes(container, volume) => {
+            return Err(format!(
+                "--files {volume}: the container has no writable mount of that name; use one from its volumeMounts"
+            ));
+        }
+        (Some(volume), _) | (None, &[volume]) => volume,
+        (None, []) => return Ok(None),
+        (None, several) => {
+            let several =
+                Vec::from_iter(several.iter().map(|volume| format!("{volume} ({})", paths(volume))));
+            return Err(format!(
+                "the container writes to the volumes {}, and only one can be stored: name it with --files if both pods can share the \
+                 others, pass --scratch PATH for files that the program can lose, or keep its data in one directory",
+                several.join(", ")
+            ));
+        }
+    };
+    if mounts(container, volume).count() > 1 {
+        return Err(format!(
+            "the container mounts the volume {volume} at {}, and only one directory can be stored: pass --scratch PATH for files that the \
+             program can lose, or mount the volume once and point the program to its subdirectories",
+            paths(volume)
+        ));
+    }
+    if how.files.is_some() {
+        return Ok(Some(volume));
+    }
+    // A manifest need not say whether a hostPath is data or a socket, and cannot say whether a subPath is a file.
+    if pod_volume(workload, volume).get("hostPath").is_some() {
+        return Err(format!(
+            "the container writes to the hostPath {volume}, which the standby's node does not share: pass --files {volume} if it holds the \
+             program's data, or else --no-files"
+        ));
+    }
+    match mounts(container, volume).map(sub_path).find(|path| Path::new(path).extension().is_some()) {
+        Some(path) => Err(format!(
+            "the subPath {path} of the volume {volume} looks like a file, and only a directory can be stored: mount the directory that has \
+             it, or pass --files {volume} if it is one"
+        )),
+        None => Ok(Some(volume)),
+    }
+}
+
+/// Turns the files' volume into an emptyDir.
+pub(super) fn store(draft: &mut Draft, container: &Value, volume: &str, awaits_import: bool) {
+    if pod_volume(&json!({"spec": draft.spec}), volume).get("emptyDir").is_none() {
+        replace(&mut draft.spec, volume, json!({"name": volume, "emptyDir": {}}));
+    }
+    if awaits_import {
+        let part = match mounts(container, volume).map(sub_path).next().unwrap_or_default() {
+            "" => "the old volume".to_owned(),
+            path => format!("the old volume's subPath {path}, which must be a directory,"),
+        };
+        draft.notes.push(format!(
+            "the program waits for its files: once the old pod is gone, pass the contents of {part} to `outrigger files import`. For a new \
+             installation, convert with --start-empty"
+        ));
+    }
+}
+
+/// Init containers run before the stored files are in place. Only the user knows whether that matters, whatever their commands look like.
+pub(super) fn check_init_containers(
+    draft: &mut Draft,
+    kept: &[String],
+    workload: &Value,
+    volume: &str,
+) -> Result<(), String> {
+    let all = items(workload, "/spec/template/spec/initContainers");
+    if let Some(unknown) = kept.iter().find(|name| !all.iter().any(|init| text(init, "/name") == *name)) {
+        return Err(format!(
+            "--keep-init {unknown}: the pod has no such init container; correct the name, or leave out the flag"
+        ));
+    }
+    // One that keeps running is a sidecar, to which the operator's rules for other containers apply.
+    for init in all.iter().filter(|init| text(init, "/restartPolicy") != "Always") {
+        let name = text(init, "/name");
+        if mounts(init, volume).next().is_some() && !kept.iter().any(|kept| kept == name) {
+            draft.problems.push(format!(
+                "the init container {name} would see an empty volume {volume}, and what it writes there would be discarded: move a migration \
+                 or a generated file into the container's command, or pass --keep-init {name} if it only sets owners or modes, or creates \
+                 what a first start needs"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the persistent volumes that are not stored.
+pub(super) fn check_others(
+    draft: &mut Draft,
+    how: &Convert,
+    source: &Object,
+    others: &[Object],
+    stored: Option<&str>,
+) {
+    let workload = &source.value;
+    for volume in persistent(workload).into_iter().filter(|volume| Some(*volume) != stored) {
+        let found = pod_volume(workload, volume);
+        let mut mounts = containers(workload).flat_map(|container| mounts(container, volume));
+        let path = mounts.next().map_or("PATH", |mount| text(mount, "/mountPath"));
+        let remedy =
+            format!("pass --scratch {path} if the program can lose them, or keep them with the stored files");
+        let lost = if found.is_null() {
+            format!(
+                "each pod gets a new, empty PVC for the volume {volume}, whose files do not follow a failover: {remedy}"
+            )
+        } else if found.get("hostPath").is_some() {
+            format!(
+                "each pod sees its own node's files in the volume {volume}, so they do not follow a failover: mount it readOnly, {remedy}"
+            )
+        } else {
+            let claim = storage::claim(workload, others, volume);
+            let is_shared = |claim: &Value| {
+                items(claim, "/spec/accessModes").iter().any(|it| text(it, "").ends_with("Many"))
+            };
+            match claim.filter(|claim| !is_shared(claim)) {
+                Some(claim) => draft.problems.push(format!(
+                    "two nodes cannot mount the PVC {}: give it the access mode ReadWriteMany, or pass --scratch {path} if the program can lose its files",
+                    text(claim, "/metadata/name")
+                )),
+                None => draft.notes.push(format!(
+                    "both pods mount the volume {volume}, so it must be available on two nodes at once, as with ReadWriteMany"
+                )),
+            }
+            continue;
+        };
+        if how.no_files { draft.notes.push(lost) } else { draft.problems.push(lost) }
+    }
+}
+
+/// Removes the volume or claim template `old` from a workload's or a RaftCluster's spec, and adds the volume `new`.
+fn replace(spec: &mut Map<String, Value>, old: &str, new: Value) {
+    if let Some(Value::Array(mut claims)) = spec.remove("volumeClaimTemplates") {
+        claims.retain(|claim| text(claim, "/metadata/name") != old);
+        spec.extend((!claims.is_empty()).then(|| ("volumeClaimTemplates".to_owned(), Value::Array(claims))));
+    }
+    let pod = spec.get_mut("template").and_then(|template| template.get_mut("spec")?.as_object_mut());
+    if let Some(Value::Array(volumes)) = pod.map(|pod| pod.entry("volumes").or_insert(json!([]))) {
+        volumes.retain(|other| text(other, "/name") != old);
+        volumes.push(new);
+    }
+}
+
+fn containers(workload: &Value) -> impl Iterator<Item = &Value> {
+    CONTAINERS.into_iter().flat_map(|list| items(workload, list))
+}
+
+fn mounts<'a>(container: &'a Value, volume: &str) -> impl Iterator<Item = &'a Value> {
+    items(container, "/volumeMounts").iter().filter(move |mount| text(mount, "/name") == volume)
+}
+
+fn sub_path(mount: &Value) -> &str {
+    ["/subPath", "/subPathExpr"]
+        .into_iter()
+        .map(|field| text(mount, field))
+        .find(|it| !it.is_empty())
+        .unwrap_or_default()
+}
+
+fn items_mut<'a>(value: &'a mut Value, pointer: &str) -> std::slice::IterMut<'a, Value> {
+    value.pointer_mut(pointer).and_then(Value::as_array_mut).map(|items| items.iter_mut()).unwrap_or_default()
+}
