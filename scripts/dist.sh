@@ -64,6 +64,7 @@ archive() {
   local name=outrigger-$version-linux-$1 objcopy=objcopy program
   [[ $1 == "$host" ]] || objcopy=aarch64-linux-gnu-objcopy
   copy_tracked . "$work/$name" LICENSE README.md CHANGELOG.md SECURITY.md docs ':(glob)examples/*.yaml'
+  copy_tracked operator/plugin "$work/$name" helm
   mkdir "$work/$name/bin"
   for program in outrigger outrigger-local outrigger-operator kubectl-outrigger; do
     "$objcopy" --strip-all "${binaries[$1]}/$program" "$work/$name/bin/$program"
