@@ -48,6 +48,7 @@ mod singleton_bench;
 mod singleton_databases;
 mod singleton_files;
 mod singleton_habits;
+mod singleton_helm;
 mod singleton_programs;
 mod singleton_rollouts;
 mod singleton_status;
@@ -217,6 +218,13 @@ pub(crate) const ALL: &[Scenario] = &[
         240,
         Alone("counts the runs of the program"),
         "a singleton's init container migrates its files, and exec, logs and rollout work as for a Deployment"
+    ),
+    scenario!(
+        singleton_helm,
+        "singleton-helm",
+        180,
+        Shared,
+        "a chart keeps its files through the post-renderer, an upgrade and a rollback, and cannot return to its old PVC"
     ),
     scenario!(
         singleton_programs,
