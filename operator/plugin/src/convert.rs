@@ -77,7 +77,7 @@ pub(super) struct Convert {
     #[arg(long, value_name = "VOLUME")]
     files: Option<String>,
     /// Store no files, and leave the volumes as they are.
-    #[arg(long, conflicts_with_all = ["files", "start_empty", "size", "storage_class", "keep_init"])]
+    #[arg(long, conflicts_with_all = ["files", "start_empty", "size", "storage_class"])]
     no_files: bool,
     /// Start the program without files, instead of waiting for an import of the old ones.
     #[arg(long)]
@@ -91,9 +91,6 @@ pub(super) struct Convert {
     /// The mountPath of files that the program can lose, such as a cache. It gets an emptyDir. Repeatable.
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     scratch: Vec<String>,
-    /// Keep an init container that mounts the files' volume. It sees no stored file, and the stored files replace what it writes. Repeatable.
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    keep_init: Vec<String>,
     /// The image's ENTRYPOINT, followed by its CMD unless the container has `args`. Needed if the container has no `command`.
     #[arg(last = true)]
     command: Vec<String>,
@@ -242,7 +239,6 @@ impl Convert {
             ("--size", self.size.is_some()),
             ("--storage-class", self.storage_class.is_some()),
             ("--scratch", !self.scratch.is_empty()),
-            ("--keep-init", !self.keep_init.is_empty()),
             ("a command", !self.command.is_empty()),
         ];
         given.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))

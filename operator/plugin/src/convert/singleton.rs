@@ -49,7 +49,6 @@ pub(super) fn add(
         };
         singleton.insert("files".to_owned(), files);
         volumes::store(draft, container, volume, awaits_import);
-        volumes::check_init_containers(draft, &how.keep_init, &source.value, volume)?;
         let files_bytes = storage::keep(draft, how, source, others, volume);
         sizes::fit(draft, index, volume, files_bytes);
     } else if !how.no_files {

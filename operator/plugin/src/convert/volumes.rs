@@ -158,33 +158,6 @@ pub(super) fn store(draft: &mut Draft, container: &Value, volume: &str, awaits_i
     }
 }
 
-/// Init containers run before the stored files are in place. Only the user knows whether that matters, whatever their commands look like.
-pub(super) fn check_init_containers(
-    draft: &mut Draft,
-    kept: &[String],
-    workload: &Value,
-    volume: &str,
-) -> Result<(), String> {
-    let all = items(workload, "/spec/template/spec/initContainers");
-    if let Some(unknown) = kept.iter().find(|name| !all.iter().any(|init| text(init, "/name") == *name)) {
-        return Err(format!(
-            "--keep-init {unknown}: the pod has no such init container; correct the name, or leave out the flag"
-        ));
-    }
-    // One that keeps running is a sidecar, to which the operator's rules for other containers apply.
-    for init in all.iter().filter(|init| text(init, "/restartPolicy") != "Always") {
-        let name = text(init, "/name");
-        if mounts(init, volume).next().is_some() && !kept.iter().any(|kept| kept == name) {
-            draft.problems.push(format!(
-                "the init container {name} would see an empty volume {volume}, and what it writes there would be discarded: move a migration \
-                 or a generated file into the container's command, or pass --keep-init {name} if it only sets owners or modes, or creates \
-                 what a first start needs"
-            ));
-        }
-    }
-    Ok(())
-}
-
 /// Checks the persistent volumes that are not stored.
 pub(super) fn check_others(
     draft: &mut Draft,

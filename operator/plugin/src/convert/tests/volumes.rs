@@ -99,21 +99,14 @@ fn the_container_gets_room_for_the_wrapper_and_the_files() {
 }
 
 #[test]
-fn an_init_container_that_mounts_the_files_stays_only_on_request() {
-    let init =
-        |name: &str, mounts: &str| format!("  - {{name: {name}, image: a, volumeMounts: [{mounts}]}}\n");
-    let read_only = MOUNT.replace('}', ", readOnly: true}");
-    let all = [init("chown", MOUNT), init("migrate", MOUNT), init("wait", ""), init("read", &read_only)];
-    let wiki = wiki_with(&format!("initContainers:\n{}", all.concat()));
-    let problems = run(&wiki, "--keep-init chown").unwrap().problems;
-    assert_eq!(problems.len(), 2, "{problems:?}");
-    assert!(
-        problems[0].contains("--keep-init migrate") && problems[1].contains("--keep-init read"),
-        "{problems:?}"
-    );
-    let spec = spec_of(&wiki, "--keep-init chown,migrate --keep-init read");
-    assert_eq!(items(&spec, "/template/spec/initContainers").len(), 4);
-    is_refused(&wiki, "--keep-init chwon", "--keep-init chwon: the pod has no such init container");
+fn an_init_container_that_mounts_the_files_stays_if_it_can_be_wrapped() {
+    let with = |fields: &str| {
+        wiki_with(&format!(
+            "initContainers:\n  - {{name: migrate, image: a, {fields}volumeMounts: [{MOUNT}]}}\n"
+        ))
+    };
+    assert_eq!(items(&spec_of(&with("command: [m], "), ""), "/template/spec/initContainers").len(), 1);
+    is_refused(&with(""), "", "the init container \"migrate\" has no command");
 }
 
 #[test]

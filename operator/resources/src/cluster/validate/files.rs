@@ -50,7 +50,7 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
     if files.gate_only == Some(true) {
         routes::check_gate_only(spec).map_err(invalid(".gateOnly"))?;
     }
-    let init_containers = init::deferred(cluster, files).map_err(invalid(".initContainers"))?;
+    let init_containers = init::deferred(cluster, files, container).map_err(invalid(".initContainers"))?;
     Ok(Some(Files { spec: files.clone(), directory, routes: routes::routes(spec), init_containers }))
 }
 

@@ -271,6 +271,9 @@ fn init_containers_wait_for_their_turn_from_the_first_that_mounts_the_files() {
     let mut imageless = with(Value::Null);
     imageless["template"]["spec"]["initContainers"][3] = json!({"name": "late"});
     assert!(validate(&cluster(imageless)).unwrap_err()[0].to_string().contains("\"late\" has no command"));
+    let mut partial = with(Value::Null);
+    partial["template"]["spec"]["initContainers"][1]["volumeMounts"][0]["subPath"] = json!("config");
+    assert!(validate(&cluster(partial)).unwrap_err()[0].to_string().contains("the subPath \"config\""));
     // One that has only seeded the files so far would overwrite them.
     for (mode, owner, is_valid) in [
         (Value::Null, None, false),

@@ -7,11 +7,13 @@ use crate::crd::RaftCluster;
 use crate::crd::singleton_files::{FilesSpec, InitContainers};
 
 /// Their names, in order: the first one that mounts the volume, and all later ones, which may need what it has done.
-pub(super) fn deferred(cluster: &RaftCluster, files: &FilesSpec) -> Result<Vec<String>, String> {
+pub(super) fn deferred(
+    cluster: &RaftCluster,
+    files: &FilesSpec,
+    program: &Value,
+) -> Result<Vec<String>, String> {
     let all = list(cluster.spec.template.get("spec").unwrap_or(&Value::Null), "initContainers");
-    let lacks_volume = |container: &&Value| {
-        !list(container, "volumeMounts").any(|mount| mount.get("name").is_some_and(|it| *it == files.volume))
-    };
+    let lacks_volume = |container: &&Value| sub_paths(container, &files.volume).next().is_none();
     let finite =
         all.filter(|container| container.get("restartPolicy").is_none_or(|policy| policy != "Always"));
     let containers = Vec::from_iter(finite.skip_while(lacks_volume));
@@ -36,7 +38,28 @@ pub(super) fn deferred(cluster: &RaftCluster, files: &FilesSpec) -> Result<Vec<S
             name(container)
         ));
     }
+    // The wrapper removes and replaces the directories below its own, and a mount would keep showing the old one.
+    let own = sub_paths(program, &files.volume).next().unwrap_or_default();
+    for container in &containers {
+        if let Some(other) = sub_paths(container, &files.volume).find(|path| !path.is_empty() && *path != own)
+        {
+            return Err(format!(
+                "the init container {:?} mounts the subPath {other:?}, where it would not see the stored files: mount the volume as the \
+                 program does",
+                name(container)
+            ));
+        }
+    }
     Ok(containers.into_iter().map(name).collect())
+}
+
+/// The `subPath` of each mount of the volume. It is empty for the whole volume.
+fn sub_paths<'a>(container: &'a Value, volume: &'a str) -> impl Iterator<Item = &'a str> {
+    let mounts =
+        list(container, "volumeMounts").filter(move |mount| mount.get("name").is_some_and(|it| it == volume));
+    let given =
+        |mount: &'a Value| ["subPath", "subPathExpr"].map(|field| mount.get(field).and_then(Value::as_str));
+    mounts.map(move |mount| given(mount).into_iter().flatten().max().unwrap_or_default())
 }
 
 /// An operator that marks the files also runs init containers on them. Elsewhere, one that seeds the directory would overwrite the data.
