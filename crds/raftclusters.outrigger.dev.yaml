@@ -1506,7 +1506,7 @@ spec:
                         maxItems: 100
                         type: array
                       initContainers:
-                        description: When the init containers of a singleton with files run.
+                        description: When the init containers run, if one of them mounts the volume. The default is `BeforeEachRun`.
                         enum:
                         - BeforeEachRun
                         - SeedOnly

@@ -26,6 +26,7 @@ pub struct FilesSpec {
     pub gate_only: Option<bool>,
     /// When the init containers run, if one of them mounts the volume. The default is `BeforeEachRun`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
     pub init_containers: Option<InitContainers>,
 }
 

@@ -8,6 +8,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, sym
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use inotify::{Inotify, WatchMask};
 use outrigger_files::Fence;
 use outrigger_settings::files::Ignore;
 use rand::rngs::StdRng;
@@ -196,13 +197,14 @@ async fn a_takeover_touches_only_what_has_changed_and_a_foreign_change_is_report
     assert!(!second.next_monitor().unwrap().is_ended());
 
     drop(replicator);
-    let bytes_read = || {
-        let account = fs::read_to_string("/proc/thread-self/io").unwrap();
-        account.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
-    };
-    let before = bytes_read();
+    let mut reads = Inotify::init().unwrap();
+    for root in &roots {
+        reads.watches().add(root.join("ballast"), WatchMask::ACCESS).unwrap();
+    }
+    let mut was_read = || reads.read_events(&mut [0; 1024]).is_ok();
     // The former leader's directory stays trusted too.
     drop(lead(&second).await);
     drop(lead(&first).await);
-    assert!(bytes_read() - before < 100_000, "{} bytes were read", bytes_read() - before);
+    assert!(!was_read());
+    assert!(state(&roots[1]) == state(&roots[0]) && was_read());
 }
