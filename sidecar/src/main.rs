@@ -15,6 +15,9 @@ fn main() -> ExitCode {
     // Transparent huge pages would triple the memory of an idle member. If a sandbox denies the call, only memory is lost.
     #[cfg(target_os = "linux")]
     rustix::thread::disable_transparent_huge_pages(true).ok();
+    if let Some(code) = outrigger_cli::print_command_if_asked() {
+        return code;
+    }
     let matches = Cli::command().version(outrigger_version::version!()).get_matches();
     if matches.subcommand_name() == Some("run") {
         // Without the thread, only memory is lost.

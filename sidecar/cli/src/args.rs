@@ -1,5 +1,6 @@
 //! What the command line can say.
 
+pub(super) mod adopt;
 pub(super) mod app;
 pub(super) mod archive;
 pub(super) mod backup;
@@ -66,6 +67,8 @@ pub(super) enum Verb {
     Elect(Box<elect::ElectArgs>),
     #[command(subcommand, hide = true)]
     ElectHook(elect::HookVerb),
+    #[command(subcommand, hide = true)]
+    AdoptHook(adopt::AdoptVerb),
     /// Print a shell completion script
     #[command(after_help = "Example: source <(outrigger completion bash)")]
     Completion {

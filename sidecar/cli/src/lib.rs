@@ -2,6 +2,7 @@
 //!
 //! Exit codes: 0 done, 1 failed, 2 bad usage. Answers go to standard output, errors with their fix to standard error.
 
+mod adopt;
 mod alarm;
 mod app;
 mod app_version;
@@ -35,6 +36,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+pub use adopt::print_command_if_asked;
 pub use args::Cli;
 use args::endpoints::EndpointArgs;
 use args::{AskVerb, LostVerb, MemberVerb, MetadataVerb, RetiredVerb, SnapshotVerb, Verb, WalVerb};
@@ -58,6 +60,7 @@ pub fn main(cli: Cli) -> ExitCode {
             Err(error) => Err(error),
         },
         Verb::ElectHook(verb) => elect::hook(verb),
+        Verb::AdoptHook(verb) => adopt::hook(verb),
         Verb::Ask(verb) => ask(endpoints, verb, &mut Output::stdout(format)),
     };
     match done {

@@ -9,6 +9,22 @@ use serde::{Deserialize, Serialize};
 
 /// The variable that names the RaftCluster whose files these are. It is no flag, because a pinned sidecar image may not know it.
 pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
+/// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.
+pub const PRINT_COMMAND_VARIABLE: &str = "OUTRIGGER_PRINT_COMMAND";
+
+/// What one step of `kubectl outrigger adopt` has transferred.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Pass {
+    /// The number of files, directories and links.
+    pub count: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// How much has differed from the previous pass.
+    pub changed_bytes: u64,
+    /// A revision that has these files; 0 if there was nothing to do.
+    pub revision: i64,
+}
 
 /// The state of the files, as the wrapper that leads sees it. It responds with this to [`Directive::ReportFiles`].
 ///

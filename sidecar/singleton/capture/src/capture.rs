@@ -35,6 +35,8 @@ use crate::witness::Witness;
 const STOP_AFTER: (u32, Duration) = (4, Duration::from_millis(10));
 /// After this many further rounds and this time, the attempt fails, so that the program can go on.
 const GIVE_UP_AFTER: (u32, Duration) = (4, Duration::from_millis(100));
+/// A further round reads only what has changed during the previous one.
+const ROUGH_ROUNDS: u32 = 100;
 /// How long a cut waits for files that are being rewritten.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// File times come from a coarser clock than the system's.
@@ -107,6 +109,19 @@ impl Capture {
         let mut capture = Self::of(Tree::after(Head::default()), namespace);
         capture.spool.directory = None;
         capture.take(u64::MAX, false).map(|()| capture)
+    }
+
+    /// Prepares to compare all of a directory with a tree, without writing to it. What differs is kept in `scratch` until it is stored.
+    ///
+    /// # Errors
+    /// If it cannot be watched.
+    pub fn of_copy(root: &Path, ignore: Ignore, tree: Tree, scratch: &Path) -> Result<Self, CaptureError> {
+        let scope = Scope::new(root, ignore).map_err(CaptureError::io(root))?;
+        let names = Names::of(tree.entries()).map_err(|problem| CaptureError::io(root)(io::Error::other(problem)))?;
+        let mut capture = Self::of(tree, Namespace::new(Monitor::new(scope, Box::new(|| {}))?, names));
+        capture.spool.directory = Some(scratch.to_owned());
+        capture.doubt_all();
+        Ok(capture)
     }
 
     fn of(tree: Tree, namespace: Namespace) -> Self {
@@ -186,6 +201,25 @@ impl Capture {
     /// If no such moment was found, or the files exceed a limit. What was staged stays, and must not be stored before a later success.
     pub fn take(&mut self, quota: u64, audits: bool) -> Result<(), CaptureError> {
         let result = self.take_between_rewrites(quota, audits);
+        self.end_take(result)
+    }
+
+    /// Stages each file as it is when it is read. The result can be loaded, but is of no single moment, so no program may run on it.
+    ///
+    /// # Errors
+    /// If names keep changing so that they form no tree, or the files exceed a limit.
+    pub fn take_roughly(&mut self) -> Result<(), CaptureError> {
+        for _ in 0..ROUGH_ROUNDS {
+            let result = self.round().map(drop);
+            self.end_take(result)?;
+            if Names::of(self.tree.entries()).is_ok() {
+                return Ok(());
+            }
+        }
+        Err(CaptureError::Changing(self.namespace.last_change.take().unwrap_or_default()))
+    }
+
+    fn end_take(&mut self, result: Result<(), CaptureError>) -> Result<(), CaptureError> {
         self.monitor.release();
         self.namespace.drop_detached(&mut self.tree);
         self.doubts

@@ -138,6 +138,24 @@ impl Directory {
         File::open(root).and_then(|handle| Ok(rustix::fs::syncfs(handle)?)).map_err(DirectoryError::io(root))
     }
 
+    /// Leaves the directory to a program without a wrapper: its files are on the disk, and the marks are gone.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn give_up(&self) -> Result<(), DirectoryError> {
+        let own = self.scope.root.join(OWN);
+        // On NFS, a file that is open cannot be removed with its directory.
+        self.marks.lock().position = File::open(&self.scope.root).map_err(DirectoryError::io(&own))?;
+        fs::remove_dir_all(&own).map_err(DirectoryError::io(&own))?;
+        self.sync()
+    }
+
+    /// Where the index is kept.
+    #[must_use]
+    pub fn index_path(&self) -> PathBuf {
+        self.scope.root.join(INDEX)
+    }
+
     /// The monitor for one run. `wake` is called when a cut is wanted.
     ///
     /// # Errors
@@ -157,7 +175,7 @@ impl Directory {
     #[must_use]
     pub fn read_index(&self, monitor: Arc<Monitor>) -> Option<Mirror> {
         let (tree, provenance) =
-            Tree::from_index(BufReader::new(File::open(self.scope.root.join(INDEX)).ok()?))?;
+            Tree::from_index(BufReader::new(File::open(self.index_path()).ok()?))?;
         let names = Names::of(tree.entries()).ok()?;
         let loaded = Loaded { tree, names, cleanup: Cut::default(), difference: Difference::default() };
         Some(Mirror::unverified(monitor, loaded, provenance))
@@ -168,7 +186,7 @@ impl Directory {
         if !tree.is_index_due() {
             return;
         }
-        let path = self.scope.root.join(INDEX);
+        let path = self.index_path();
         let draft = path.with_extension("partial");
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft);
         if tree

@@ -51,7 +51,7 @@ impl Transaction {
 pub struct Fence {
     /// Its name.
     pub key: String,
-    /// Its create revision.
+    /// Its create revision. For an import's key it is the mod revision, because each step of an adoption writes that key again.
     pub token: i64,
 }
 
@@ -98,15 +98,12 @@ impl Writer {
     /// The conditions of the next transaction. If they fail, it must read the head.
     #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
-        let mut conditions = vec![
-            Condition::Created(self.fence.key.clone(), self.fence.token),
-            Condition::Modified(self.keys.head(), self.head_revision),
-        ];
-        // An import has priority over the leader.
-        if self.fence.key != self.keys.import() {
-            conditions.push(Condition::Created(self.keys.import(), 0));
+        let (Fence { key, token }, head) = (self.fence.clone(), Condition::Modified(self.keys.head(), self.head_revision));
+        if key == self.keys.import() {
+            return vec![Condition::Modified(key, token), head];
         }
-        conditions
+        // An import has priority over the leader.
+        vec![Condition::Created(key, token), head, Condition::Created(self.keys.import(), 0)]
     }
 
     /// The operations to send. The same request is repeated until it gets a response.

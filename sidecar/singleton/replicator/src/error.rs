@@ -63,6 +63,9 @@ pub enum FilesError {
         /// Their size.
         bytes: u64,
     },
+    /// An adoption cannot go on, for this reason.
+    #[error("the files cannot be copied, because {0}")]
+    NotAdoptable(&'static str),
     /// There is nothing to export.
     #[error(
         "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"

@@ -9,7 +9,7 @@ use crate::store::{Store, give_up_after};
 use crate::{random_origin, unix_time};
 
 /// With the pauses between them, these attempts outlast a few elections.
-const ATTEMPTS: u32 = 300;
+pub(crate) const ATTEMPTS: u32 = 300;
 
 impl<K: Keyspace> Store<K> {
     /// The head that an import would replace, with its revision.
@@ -35,6 +35,30 @@ impl<K: Keyspace> Store<K> {
         }
         Ok((head, found.map_or(0, |found| found.mod_revision)))
     }
+
+    /// Stores the staged changes as one cut. Returns the revision from which on the cluster has them.
+    pub(crate) async fn store_capture(
+        &mut self,
+        writer: &mut Writer,
+        capture: &mut Capture,
+        quota: u64,
+    ) -> Result<i64, FilesError> {
+        let (head, on_failure) = (capture.tree.head().clone(), &mut give_up_after(ATTEMPTS));
+        if capture.tree.is_new() {
+            // The leader may be writing a generation with the same number. If the head stayed untouched and this import died after its
+            // cleanup, the leader could complete that generation without the deleted keys.
+            self.commit(writer, capture.tree.reserve(head.reserved), on_failure).await?;
+            self.advance(writer, &mut Cut::before_generation(&head, &self.keys), capture, on_failure).await?;
+        }
+        self.reserve(writer, &mut capture.tree, quota, on_failure).await?;
+        let mut cut = Cut::at(unix_time());
+        self.advance(writer, &mut cut, capture, on_failure).await?;
+        let revision = writer.head_revision();
+        self.advance(writer, &mut cut, capture, on_failure).await?;
+        self.claim(on_failure).await?;
+        self.return_surplus(writer, &mut capture.tree, quota, on_failure).await?;
+        Ok(revision)
+    }
 }
 
 /// Stores a capture [of a source](Capture::of_source) while `fence`, the import's key, exists. Returns whether it has replaced files.
@@ -49,20 +73,8 @@ pub async fn import<K: Keyspace>(
 ) -> Result<bool, FilesError> {
     let (head, head_revision) = store.head_for_import(replaces).await?;
     let quota = store.keyspace.quota().await.unwrap_or(u64::MAX);
-    let (mut cleanup, had_files) = (Cut::before_generation(&head, &store.keys), head.cut > 0);
-    let (writer, on_failure) =
-        (&mut Writer::new(store.keys.clone(), fence, head_revision), &mut give_up_after(ATTEMPTS));
-    let reserved = head.reserved;
+    let had_files = head.cut > 0;
     capture.tree.supersede(head);
-    // The leader may be writing a generation with the same number. If the head stayed untouched and this import died after its cleanup,
-    // the leader could complete that generation without the deleted keys.
-    store.commit(writer, capture.tree.reserve(reserved), on_failure).await?;
-    store.advance(writer, &mut cleanup, capture, on_failure).await?;
-    store.reserve(writer, &mut capture.tree, quota, on_failure).await?;
-    let mut cut = Cut::at(unix_time());
-    store.advance(writer, &mut cut, capture, on_failure).await?;
-    store.advance(writer, &mut cut, capture, on_failure).await?;
-    store.claim(on_failure).await?;
-    store.return_surplus(writer, &mut capture.tree, quota, on_failure).await?;
+    store.store_capture(&mut Writer::new(store.keys.clone(), fence, head_revision), capture, quota).await?;
     Ok(had_files)
 }

@@ -2,8 +2,9 @@
 //!
 //! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a
 //! [`Session`] with a thread that stores the changes.
-//! [`import`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
+//! [`import`], [`Adoption`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
 
+mod adoption;
 mod candidate;
 mod download;
 mod error;
@@ -21,6 +22,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub use adoption::Adoption;
 pub use candidate::{Files, Options};
 pub use download::{Download, Downloaded};
 pub use error::{Failure, FailureKind, FilesError};

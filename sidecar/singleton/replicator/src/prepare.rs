@@ -14,6 +14,7 @@ use crate::error::{Failure, FilesError};
 use crate::follow::Follower;
 use crate::keyspace::Keyspace;
 use crate::owner::foreign_files;
+use crate::standby::Standby;
 use crate::store::{OnFailure, Store};
 
 const IMPORT_PAUSE: Duration = Duration::from_millis(200);
@@ -42,12 +43,13 @@ impl<K: Keyspace> Files<K> {
                 .failed(&format!("the program is not started, because its files cannot be read: {failure}"));
             Ok(())
         };
-        let mut mirror = self.mirror.lock().await;
+        let (mut mirror, mut standby) = (self.mirror.lock().await, Standby::new(self));
         loop {
             let moment = store.moment(0, &mut on_failure).await?;
             let head = moment.head.clone();
-            if store.get(store.keys.import(), &mut on_failure).await?.is_some() {
-                self.status.block("the program starts when the running import has finished");
+            if let Some(import) = store.get(store.keys.import(), &mut on_failure).await? {
+                self.status.block(store.why_importing(&import));
+                self.follow_import(&mut standby, &mut mirror).await;
                 sleep(IMPORT_PAUSE).await;
                 continue;
             }
@@ -85,6 +87,17 @@ impl<K: Keyspace> Files<K> {
                 sleep(IMPORT_PAUSE).await;
             }
         }
+    }
+
+    /// An adoption stops the old program only once this report shows that little is left to download.
+    async fn follow_import(&self, standby: &mut Standby<'_, K>, mirror: &mut Option<Mirror>) {
+        if let Err(error) = standby.update(mirror).await {
+            standby.warn(format!("the imported files cannot be followed: {error}"));
+            self.status.update(|report| report.warnings = vec![error.to_string()]);
+        }
+        let Some(Mirror { tree, provenance, .. }) = mirror.as_ref().filter(|it| it.is_verified()) else { return };
+        self.status.update(|report| report.warnings.clear());
+        self.status.note_head(tree.head(), provenance.next_revision - 1);
     }
 
     /// Returns `None` if an import is awaited.

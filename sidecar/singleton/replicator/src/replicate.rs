@@ -256,13 +256,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     }
 
     fn report_head(&self) {
-        let head = self.capture.tree.head();
-        self.files.status.update(|report| {
-            report.bytes = head.bytes;
-            report.count = head.count;
-            report.revision = self.writer.head_revision();
-            report.stored_at = head.time;
-        });
+        self.files.status.note_head(self.capture.tree.head(), self.writer.head_revision());
     }
 }
 

@@ -28,8 +28,8 @@ const MEMBER_START: Duration = Duration::from_secs(5);
 /// The same warning is not logged more often.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
-pub(crate) struct Standby<K> {
-    files: Arc<Files<K>>,
+pub(crate) struct Standby<'a, K> {
+    files: &'a Files<K>,
     store: Store<K>,
     /// An unverified directory is left alone until then.
     retry_at: Instant,
@@ -46,10 +46,10 @@ impl<K: Keyspace> Files<K> {
     /// If the process has no thread left.
     pub fn stand_by(self: &Arc<Self>) -> io::Result<oneshot::Receiver<Result<(), FilesError>>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let mut standby = Standby::new(self);
+        let files = Arc::clone(self);
         let (first_attempt, has_ended) = oneshot::channel();
         let follow = async move || {
-            let began = Instant::now();
+            let (mut standby, began) = (Standby::new(&files), Instant::now());
             let mut is_starting = |failure: Failure| {
                 if failure.kind == FailureKind::Temporary && began.elapsed() < MEMBER_START {
                     Ok(())
@@ -75,13 +75,13 @@ impl<K: Keyspace> Files<K> {
     }
 }
 
-impl<K: Keyspace> Standby<K> {
-    pub(crate) fn new(files: &Arc<Files<K>>) -> Self {
-        Self { files: Arc::clone(files), store: files.store.clone(), retry_at: Instant::now(), warned: None }
+impl<'a, K: Keyspace> Standby<'a, K> {
+    pub(crate) fn new(files: &'a Files<K>) -> Self {
+        Self { files, store: files.store.clone(), retry_at: Instant::now(), warned: None }
     }
 
     pub(crate) async fn attempt(&mut self) -> Result<(), FilesError> {
-        let files = Arc::clone(&self.files);
+        let files = self.files;
         // An ending run needs the lock for its mirror.
         if files.status.is_leading() {
             return Ok(());
@@ -91,12 +91,17 @@ impl<K: Keyspace> Standby<K> {
         if files.status.is_leading() {
             return Ok(());
         }
+        self.update(&mut mirror).await
+    }
+
+    /// Brings the directory up to date. The caller has the lock of its mirror.
+    pub(crate) async fn update(&mut self, mirror: &mut Option<Mirror>) -> Result<(), FilesError> {
         if let Some(doubt) = mirror.as_mut().and_then(Mirror::check) {
-            files.status.note_undone(&doubt);
+            self.files.status.note_undone(&doubt);
             self.warn(doubt);
         }
         let (began, was_verified) = (Instant::now(), mirror.as_ref().is_some_and(Mirror::is_verified));
-        let followed = self.follow(&mut mirror).await;
+        let followed = self.follow(mirror).await;
         if followed.as_ref().map_or(true, |has_loaded| *has_loaded && !was_verified) {
             self.retry_at = Instant::now() + began.elapsed().min(Duration::from_secs(60)) * (RETRY_SHARE - 1);
         }
@@ -106,7 +111,7 @@ impl<K: Keyspace> Standby<K> {
 
     /// Returns whether it has loaded anything.
     async fn follow(&mut self, mirror: &mut Option<Mirror>) -> Result<bool, FilesError> {
-        let (files, store) = (&*self.files, &mut self.store);
+        let (files, store) = (self.files, &mut self.store);
         let Ok(moment) = store.moment(0, &mut Err).await else { return Ok(false) };
         let monitor = files.next_monitor()?;
         mirror.take_if(|mirror| !mirror.belongs_to(&monitor));
@@ -142,7 +147,7 @@ impl<K: Keyspace> Standby<K> {
         Ok(true)
     }
 
-    fn warn(&mut self, warning: String) {
+    pub(crate) fn warn(&mut self, warning: String) {
         if self.warned.as_ref().is_none_or(|(last, at)| *last != warning || at.elapsed() >= REPEAT_AFTER) {
             (self.files.options.log)(&format!("warning: {warning}"));
             self.warned = Some((warning, Instant::now()));

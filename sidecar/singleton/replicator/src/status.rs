@@ -85,6 +85,13 @@ impl Status {
         self.shared.lock().undone = Some((Instant::now(), doubt.to_owned()));
     }
 
+    /// The directory has the files of this head and revision.
+    pub(crate) fn note_head(&self, head: &outrigger_files::Head, revision: i64) {
+        let report = &mut self.shared.lock().report;
+        (report.bytes, report.count) = (head.bytes, head.count);
+        (report.revision, report.stored_at) = (revision, head.time);
+    }
+
     pub(crate) fn update(&self, change: impl FnOnce(&mut Report)) {
         change(&mut self.shared.lock().report);
     }

@@ -60,6 +60,18 @@ pub enum TransferError {
     /// Another import holds the key, whose lease has this TTL.
     #[error("another import is running, or was killed less than {0:?} ago: try again")]
     Busy(Duration),
+    /// The import's key is held by an adoption.
+    #[error("`kubectl outrigger adopt` is moving these files: run it again to finish, or with --undo to go back")]
+    Adopting,
+    /// An adoption could not be undone.
+    #[error(
+        "the volume's mount is no directory that the program's user can write to, so the files could not be given back: mount a directory, \
+         and set fsGroup or change its owner"
+    )]
+    NoWayBack,
+    /// A tunnel's end in the sidecar has failed.
+    #[error("the member's client port cannot be used")]
+    Tunnel(#[source] io::Error),
     /// An export cannot be written there.
     #[error("{to:?} {problem}")]
     Destination {

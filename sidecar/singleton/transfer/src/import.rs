@@ -94,16 +94,21 @@ async fn store_source(
 
 async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, TransferError> {
     let key = store.keys.import();
+    let on_failure = &mut give_up_after(ATTEMPTS);
+    // A key without a lease is an adoption's.
+    let left = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == 0);
+    if left.as_ref().is_some_and(|left| store.is_own_adoption(left)) {
+        return Err(TransferError::Adopting);
+    }
     let request = pb::TxnRequest {
-        compare: vec![compare(Condition::Created(key.clone(), 0))],
+        compare: vec![compare(Condition::Modified(key.clone(), left.map_or(0, |left| left.mod_revision)))],
         success: vec![put(key.clone(), Vec::new(), lease)],
         failure: Vec::new(),
     };
-    let on_failure = &mut give_up_after(ATTEMPTS);
     store.retry(async |members| members.txn(request.clone()).await, on_failure).await.map_err(failed)?;
     let own = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == lease);
 
-    Ok(Fence { key, token: own.ok_or(TransferError::Busy(TTL))?.create_revision })
+    Ok(Fence { key, token: own.ok_or(TransferError::Busy(TTL))?.mod_revision })
 }
 
 /// Compressing the source blocks the main thread. This one ends with the process.

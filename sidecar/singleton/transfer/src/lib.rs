@@ -2,6 +2,7 @@
 //!
 //! [`Members`] sends the replicator's requests. [`import()`] and [`export()`] convert between the stored files and a directory or a tar archive.
 
+mod adoption;
 mod archive;
 mod error;
 mod export;
@@ -10,10 +11,13 @@ mod members;
 mod options;
 mod pax;
 mod source;
+mod tunnel;
 mod unpack;
 
+pub use adoption::{Adoption, adoption};
 pub use error::TransferError;
 pub use export::{Export, export, status};
 pub use import::{Imported, accept, import};
 pub use members::Members;
 pub use options::ImportOptions;
+pub use tunnel::{Tunnel, connect};

@@ -14,7 +14,7 @@ use tonic::{Code, Status, Streaming};
 const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A failure in the middle of a download may start it again, so a busy member gets more time.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The replicator's [`Keyspace`] on the members of a cluster.
