@@ -1521,6 +1521,10 @@ spec:
                         description: While no files are stored, the program waits for `outrigger files import` instead of starting with none. It also waits if the stored files are those of a deleted RaftCluster, until they are replaced or `outrigger files accept` keeps them.
                         nullable: true
                         type: boolean
+                      wholeVolume:
+                        description: Stores the whole volume, so that the container can mount several of its `subPath`s, each of which must be a directory. Stored paths and the patterns of `ignore` then begin with the `subPath`. Without it, the container mounts the volume once, and that directory is stored. It cannot be changed.
+                        nullable: true
+                        type: boolean
                     required:
                     - volume
                     type: object
@@ -1946,6 +1950,10 @@ spec:
               message: 'spec.singleton.files can be added or removed only while no pod runs, or old and new pods would have different files: set spec.hibernated to true, wait for the phase Hibernated, and then change it'
               reason: FieldValueForbidden
               rule: (has(self.singleton) && has(self.singleton.files)) == (has(oldSelf.singleton) && has(oldSelf.singleton.files)) || (self.hibernated && oldSelf.hibernated)
+            - fieldPath: .singleton
+              message: 'spec.singleton.files.wholeVolume cannot be changed, because the program would find its files at other paths: export them, and import them into a new RaftCluster'
+              reason: FieldValueForbidden
+              rule: '!has(self.singleton) || !has(self.singleton.files) || !has(oldSelf.singleton) || !has(oldSelf.singleton.files) || (has(self.singleton.files.wholeVolume) && self.singleton.files.wholeVolume) == (has(oldSelf.singleton.files.wholeVolume) && oldSelf.singleton.files.wholeVolume)'
             - fieldPath: .auth
               message: 'spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false'
               reason: FieldValueForbidden

@@ -14,6 +14,9 @@ pub struct FilesSpec {
     /// The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
     #[schemars(length(min = 1, max = 63))]
     pub volume: String,
+    /// Stores the whole volume, so that the container can mount several of its `subPath`s, each of which must be a directory. Stored paths and the patterns of `ignore` then begin with the `subPath`. Without it, the container mounts the volume once, and that directory is stored. It cannot be changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub whole_volume: Option<bool>,
     /// Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A new pattern drops the stored files that it matches, and the status names them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]

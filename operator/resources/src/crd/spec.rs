@@ -162,6 +162,10 @@ use super::volume_claims::{ClaimTemplate, MAX_TEMPLATES, RetentionPolicy, rules}
         .message("spec.singleton.files can be added or removed only while no pod runs, or old and new pods would have different files: set spec.hibernated to true, wait for the phase Hibernated, and then change it")
         .field_path(".singleton")
         .reason(Reason::FieldValueForbidden),
+    validation = Rule::new("!has(self.singleton) || !has(self.singleton.files) || !has(oldSelf.singleton) || !has(oldSelf.singleton.files) || (has(self.singleton.files.wholeVolume) && self.singleton.files.wholeVolume) == (has(oldSelf.singleton.files.wholeVolume) && oldSelf.singleton.files.wholeVolume)")
+        .message("spec.singleton.files.wholeVolume cannot be changed, because the program would find its files at other paths: export them, and import them into a new RaftCluster")
+        .field_path(".singleton")
+        .reason(Reason::FieldValueForbidden),
     validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
         .message("spec.auth cannot be removed while it is enabled: set spec.auth.enabled to false, and wait until the condition AuthEnabled is false")
         .field_path(".auth")

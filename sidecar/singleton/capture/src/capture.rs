@@ -117,7 +117,8 @@ impl Capture {
     /// If it cannot be watched.
     pub fn of_copy(root: &Path, ignore: Ignore, tree: Tree, scratch: &Path) -> Result<Self, CaptureError> {
         let scope = Scope::new(root, ignore).map_err(CaptureError::io(root))?;
-        let names = Names::of(tree.entries()).map_err(|problem| CaptureError::io(root)(io::Error::other(problem)))?;
+        let names =
+            Names::of(tree.entries()).map_err(|problem| CaptureError::io(root)(io::Error::other(problem)))?;
         let mut capture = Self::of(tree, Namespace::new(Monitor::new(scope, Box::new(|| {}))?, names));
         capture.spool.directory = Some(scratch.to_owned());
         capture.doubt_all();

@@ -174,8 +174,7 @@ impl Directory {
     /// The state that the directory had when its index was written. The monitor is that of the next run.
     #[must_use]
     pub fn read_index(&self, monitor: Arc<Monitor>) -> Option<Mirror> {
-        let (tree, provenance) =
-            Tree::from_index(BufReader::new(File::open(self.index_path()).ok()?))?;
+        let (tree, provenance) = Tree::from_index(BufReader::new(File::open(self.index_path()).ok()?))?;
         let names = Names::of(tree.entries()).ok()?;
         let loaded = Loaded { tree, names, cleanup: Cut::default(), difference: Difference::default() };
         Some(Mirror::unverified(monitor, loaded, provenance))

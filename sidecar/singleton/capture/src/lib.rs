@@ -12,6 +12,7 @@ mod filter;
 mod holders;
 mod mirror;
 mod monitor;
+mod mounts;
 mod mutant;
 mod namespace;
 mod scope;

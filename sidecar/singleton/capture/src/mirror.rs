@@ -53,7 +53,7 @@ impl Mirror {
             }
             Placement::new(scope, &staging, &loaded, Some(&mut witness)).place_changed()?;
         } else {
-            staging.adopt_candidates(&scope.root, &loaded);
+            staging.adopt_candidates(scope, &loaded);
             staging.complete(&mut loaded, true)?;
             // The previous watches end before the events are dropped.
             witness = Witness::new(Arc::clone(&monitor));
@@ -117,7 +117,8 @@ impl Mirror {
     pub fn check_before_run(&mut self) -> Option<String> {
         let namespace = &self.witness.namespace;
         let root = &namespace.monitor.scope.root;
-        let files = held_files(root).into_iter().filter_map(|inode| namespace.file_of(inode));
+        let files =
+            held_files(&namespace.monitor.scope).into_iter().filter_map(|inode| namespace.file_of(inode));
         let mut held = files.filter(|file| namespace.node(*file).is_some_and(|node| node.kind == Kind::File));
         if let Some(path) = held.find_map(|file| Some(root.join(namespace.names.path(file)?))) {
             self.witness.suspect(&path);

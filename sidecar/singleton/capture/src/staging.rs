@@ -102,8 +102,9 @@ impl Staging {
 
     /// Links those files of an unverified directory that may have the right contents. They are looked for at their latest paths, and
     /// then at their former ones.
-    pub(crate) fn adopt_candidates(&mut self, root: &Path, loaded: &Loaded) {
-        self.held = held_files(root);
+    pub(crate) fn adopt_candidates(&mut self, scope: &Scope, loaded: &Loaded) {
+        let root = scope.root.as_path();
+        self.held = held_files(scope);
         let mut real_parent = root.to_owned();
         let mut adopt = |entry: &Entry, path: PathBuf| {
             let path = root.join(path);

@@ -14,6 +14,8 @@ use crate::crd::{RaftCluster, quantity};
 /// The defaults of `spec.clients`, for which the wrapper sizes its transactions.
 const TXN_OPS: i32 = 128;
 const REQUEST_BYTES: u64 = 3 << 19;
+/// Where the operator mounts the volume with `wholeVolume`.
+const WHOLE_VOLUME_PATH: &str = "/outrigger-files";
 
 /// Files that can be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
     };
     let invalid = |field: &'static str| move |problem: String| Invalid::Files { field, problem };
     Ignore::new(&files.ignore).map_err(invalid(".ignore"))?;
-    let volume = directory(&spec.template, container, &files.volume);
+    let volume = directory(&spec.template, container, files);
     let directory =
         volume.map_err(|problem| format!("{:?} {problem}", files.volume)).map_err(invalid(".volume"))?;
     let clients = spec.clients.clone().unwrap_or_default();
@@ -55,7 +57,8 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
 }
 
 /// Where the container mounts the volume.
-fn directory(template: &Value, container: &Value, volume: &str) -> Result<String, String> {
+fn directory(template: &Value, container: &Value, files: &FilesSpec) -> Result<String, String> {
+    let volume = files.volume.as_str();
     let is_named = |item: &&Value| item.get("name").is_some_and(|name| name == volume);
     let found = template.get("spec").into_iter().flat_map(|spec| list(spec, "volumes")).find(is_named);
     let found = found.ok_or("is not in spec.template.spec.volumes: add it there, with `emptyDir: {}`")?;
@@ -77,6 +80,18 @@ fn directory(template: &Value, container: &Value, volume: &str) -> Result<String
         ));
     }
     let mounts = Vec::from_iter(list(container, "volumeMounts").filter(is_named));
+    if files.whole_volume == Some(true) && mounts.iter().any(is_writable) {
+        if mounts
+            .iter()
+            .any(|mount| mount.get("subPathExpr").is_some_and(|path| !path.is_null() && path != ""))
+        {
+            return Err(
+                "is mounted with a subPathExpr, which may name another directory in each pod: use subPath"
+                    .to_owned(),
+            );
+        }
+        return Ok(WHOLE_VOLUME_PATH.to_owned());
+    }
     let path = if let [mount] = mounts.as_slice() {
         Some(*mount).filter(is_writable).and_then(|it| it.get("mountPath")?.as_str())
     } else {
@@ -84,7 +99,7 @@ fn directory(template: &Value, container: &Value, volume: &str) -> Result<String
     };
     // The kubelet takes a relative path from the root.
     let path = path.map(|path| format!("/{}", path.trim_start_matches('/')));
-    path.ok_or_else(|| "must be in the container's volumeMounts exactly once, without readOnly: mount it at one directory that holds all of the program's data".to_owned())
+    path.ok_or_else(|| "must be in the container's volumeMounts exactly once, without readOnly: mount it at one directory that holds all of the program's data, or set wholeVolume in a new RaftCluster".to_owned())
 }
 
 /// The containers, and the init containers that keep running.

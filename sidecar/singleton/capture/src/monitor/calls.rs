@@ -174,7 +174,7 @@ impl Monitor {
         if target.len() >= COUNTED_BYTES
             && !state.watcher.is_counted(inode)
             && let Ok(path) = thread.path(fd)
-            && let Some(directory) = path.parent().filter(|directory| directory.starts_with(&self.scope.root))
+            && let Some(directory) = path.parent().filter(|directory| self.scope.contains(directory))
         {
             drop(thread.open(fd).and_then(|file| state.watcher.count(inode, &file, directory)));
         }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
     let mut is_complete = true;
     for process in processes {
         match Thread(*process).as_owner(|| fs::read(format!("/proc/{process}/maps"))) {
-            Ok(text) => found.extend(mapped_files(&text, Path::new("/"))),
+            Ok(text) => found.extend(mapped_files(&text, |_| true)),
             Err(error) => is_complete &= error.kind() != io::ErrorKind::PermissionDenied,
         }
     }
@@ -116,7 +116,7 @@ fn survey_databases(monitor: &Monitor) {
         (std::mem::take(&mut written.files), written.databases.clone())
     };
     for (path, syncs) in written.into_values() {
-        let Some(path) = path.filter(|path| !path.starts_with(&monitor.scope.root)) else { continue };
+        let Some(path) = path.filter(|path| !monitor.scope.contains(path)) else { continue };
         let database = sqlite::database_of(&path).unwrap_or(&path);
         let is_database = syncs >= DATABASE_SYNCS || sqlite::is_database(database);
         if is_database && databases.len() < MAX_WRITTEN && !databases.iter().any(|known| known == database) {

@@ -176,16 +176,23 @@ impl<'a> Placement<'a> {
             {
                 continue;
             }
-            if is_directory { self.remove_directory(&path)? } else { self.discard(&path, false)? }
+            if is_directory {
+                self.remove_directory(&path)?;
+            } else if self.scope.is_pinned(&path) {
+                self.note_inexact();
+            } else {
+                self.discard(&path, false)?;
+            }
         }
         Ok(())
     }
 
-    /// It stays if it has ignored files or another volume.
+    /// It stays if it has ignored files or another volume, or is mounted elsewhere.
     pub(super) fn remove_directory(&mut self, relative: &Path) -> io::Result<()> {
         let (path, mode) = (self.scope.root.join(relative), self.open_up(relative));
         self.remove_others(relative, None)?;
-        match fs::remove_dir(&path) {
+        let is_pinned = self.scope.is_pinned(relative);
+        match if is_pinned { Err(io::ErrorKind::DirectoryNotEmpty.into()) } else { fs::remove_dir(&path) } {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
                 self.note_inexact();
                 if mode.is_some_and(|mode| fs::set_permissions(&path, mode).is_ok()) {
@@ -198,6 +205,11 @@ impl<'a> Placement<'a> {
     }
 
     pub(super) fn discard(&mut self, relative: &Path, is_directory: bool) -> io::Result<()> {
+        if self.scope.is_pinned(relative) {
+            return Err(io::Error::other(
+                "a mount needs it, but something else is stored there: mount only subPaths that are directories, and none over stored files",
+            ));
+        }
         let path = self.scope.root.join(relative);
         if let Some(aside) = &self.aside {
             let kept = aside.join(relative);

@@ -98,7 +98,7 @@ impl Placement<'_> {
         if !stays(self.loaded, old) {
             return self.remove_directory(path);
         }
-        if self.scope.has_reserved_below(path) {
+        if self.scope.has_reserved_below(path) || self.scope.is_pinned(path) {
             return Err(io::Error::other("it has moved, but another volume is mounted below it"));
         }
         if self.scope.ignore.depends_on_parents() {

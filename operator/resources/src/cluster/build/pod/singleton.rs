@@ -111,6 +111,13 @@ pub(super) fn wrap(template: &mut Value, singleton: &Singleton) {
     }
     if let Some(container) = spec.pointer_mut(&format!("/containers/{}", singleton.index)) {
         prepend(container, "volumeMounts", mount);
+        if let Some(files) = singleton.files.as_ref().filter(|files| files.spec.whole_volume == Some(true)) {
+            prepend(
+                container,
+                "volumeMounts",
+                json!({"name": files.spec.volume, "mountPath": files.directory}),
+            );
+        }
         wrap_container(container, singleton);
     }
     for name in singleton.files.iter().flat_map(|files| &files.init_containers) {

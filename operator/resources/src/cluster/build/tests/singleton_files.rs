@@ -204,6 +204,25 @@ fn a_refused_port_does_not_remove_the_routes_of_the_others() {
 }
 
 #[test]
+fn a_whole_volume_is_stored_where_the_operator_mounts_it_and_init_containers_get_only_lasting_directories() {
+    let mount = |path: &str| json!({"name": "data", "mountPath": format!("/in/{path}"), "subPath": path});
+    let with_init = |path: &str| {
+        with_files(|spec| {
+            spec["singleton"]["files"]["wholeVolume"] = json!(true);
+            spec["template"]["spec"]["containers"][1]["volumeMounts"] =
+                json!([mount("db"), mount("var/logs")]);
+            spec["template"]["spec"]["initContainers"] =
+                json!([{"name": "i", "command": ["i"], "volumeMounts": [mount(path)]}]);
+        })
+    };
+    let program = container(&with_init("var"));
+    assert_eq!(program["volumeMounts"][0], json!({"name": "data", "mountPath": "/outrigger-files"}));
+    assert!(line(&program["command"]).contains(" --files=/outrigger-files "));
+    let error = validate(&cluster(with_init("db/tmp"))).unwrap_err()[0].to_string();
+    assert!(error.contains("mounts the subPath \"db/tmp\""), "{error}");
+}
+
+#[test]
 fn files_that_could_not_be_kept_are_refused_by_name() {
     let mount = json!([{"name": "data", "mountPath": "/a"}]);
     for (path, value, expected) in [

@@ -1,5 +1,7 @@
 //! Finds the init containers that run before each run of the program, because they use its files.
 
+use std::path::Path;
+
 use serde_json::Value;
 
 use super::list;
@@ -38,11 +40,10 @@ pub(super) fn deferred(
             name(container)
         ));
     }
-    // The wrapper removes and replaces the directories below its own, and a mount would keep showing the old one.
-    let own = sub_paths(program, &files.volume).next().unwrap_or_default();
+    // The wrapper may replace any directory that the program's mounts do not need, and a mount would keep showing the old one.
+    let is_kept = |path: &str| sub_paths(program, &files.volume).any(|own| Path::new(own).starts_with(path));
     for container in &containers {
-        if let Some(other) = sub_paths(container, &files.volume).find(|path| !path.is_empty() && *path != own)
-        {
+        if let Some(other) = sub_paths(container, &files.volume).find(|path| !is_kept(path)) {
             return Err(format!(
                 "the init container {:?} mounts the subPath {other:?}, where it would not see the stored files: mount the volume as the \
                  program does",
