@@ -124,6 +124,10 @@ else
     databases=$(bash tests/e2e/databases-image.sh "$bin/outrigger")
     tests/cluster/load-image "$databases" >/dev/null
   fi
+  if runs 'singleton-adopt[a-z-]*'; then
+    django=$(bash tests/e2e/django-image.sh "$bin/outrigger")
+    tests/cluster/load-image "$django" >/dev/null
+  fi
   if runs singleton-programs; then
     programs=$(bash tests/e2e/programs-image.sh "$bin/outrigger")
     tests/cluster/load-image "$programs" >/dev/null

@@ -14,6 +14,7 @@ Examples:
   kubectl outrigger status orders -n shop --watch     again whenever something changes
   kubectl outrigger status orders -o json             for programs
   kubectl outrigger check -f orders.yaml              validate a manifest, without a cluster
+  kubectl outrigger adopt deployment/notes            make a running program highly available
   kubectl outrigger convert -f deployment.yaml        print a RaftCluster for a Deployment or StatefulSet
   kubectl outrigger exec -it notes -- sh              a shell beside a singleton's program
   kubectl outrigger logs notes -f                     its log, across failovers
@@ -70,6 +71,8 @@ pub(super) enum Action {
 pub(super) enum Verb {
     /// Show the leader, each member's health, the fault tolerance, and any problems.
     Status(Status),
+    /// Replace a running Deployment, or a StatefulSet with one replica, by a singleton with its files. Shows the plan, and asks.
+    Adopt(Box<super::adopt::Adopt>),
     /// Run a command beside a singleton's program. With files, it exits with the command's code once its changes are stored, and otherwise with 1.
     Exec(super::program::Exec),
     /// Print the log of a singleton's program.

@@ -59,7 +59,7 @@ pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
     for (index, object) in objects.iter().enumerate().filter(|(_, object)| object.is_cluster()) {
         let subject = format!("{}: {KIND} {}", object.source, object.name().unwrap_or("without a name"));
         let builtin::Findings { errors, warnings } = builtin::check(&object.value);
-        for warning in warnings {
+        for warning in warnings.into_iter().chain(super::convert::check_disk_limit(&object.value)) {
             report(&format!("{subject}: warning: {warning}"));
         }
         let mut problems = if errors.is_empty() { problems(object, &objects) } else { errors };

@@ -3,6 +3,7 @@
 //! Where it would have to guess, it asks for a flag. What would lose data or drop a restriction is a *problem*, and fails the command.
 //! Anything else that changes goes to standard error as a *note*.
 
+pub(super) mod adoption;
 mod mesh;
 mod neighbors;
 mod release;
@@ -17,7 +18,7 @@ mod workload;
 mod yaml;
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use outrigger_resources::cluster::validate::{Route, routes};
@@ -27,7 +28,11 @@ use outrigger_text::{error_chain, printable};
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
+pub(super) use self::mesh::POLICIES;
 use self::release::Replacement;
+pub(super) use self::sizes::check_disk_limit;
+pub(super) use self::storage::mounts;
+pub(super) use self::yaml::write as write_yaml;
 use super::check::input::{self, Manifest, Object};
 use super::check::{builtin, problems};
 
@@ -64,24 +69,34 @@ pub(super) struct Convert {
     /// Whether the program runs in one pod at a time [default: if the workload has one replica].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     singleton: Option<bool>,
-    /// A YAML file with more fields for the RaftCluster's spec, such as `backup`. It is applied as a merge patch.
-    #[arg(long, value_name = "FILE")]
-    spec_file: Option<PathBuf>,
-    /// The singleton's name [default: the workload's, with -ha under --release or if that name is taken].
-    #[arg(long, value_name = "NAME")]
-    name: Option<String>,
-    /// The singleton's container, if there are several.
-    #[arg(long, value_name = "NAME")]
-    container: Option<String>,
-    /// The volume with the singleton's files [default: its only persistent one].
-    #[arg(long, value_name = "VOLUME")]
-    files: Option<String>,
     /// Store no files, and leave the volumes as they are.
     #[arg(long, conflicts_with_all = ["files", "start_empty", "size", "storage_class"])]
     no_files: bool,
     /// Start the program without files, instead of waiting for an import of the old ones.
     #[arg(long)]
     start_empty: bool,
+    #[command(flatten)]
+    choices: Choices,
+    /// `adopt` brings the files, and says so itself.
+    #[arg(skip)]
+    is_adoption: bool,
+}
+
+/// The flags that `convert` and `adopt` share.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub(super) struct Choices {
+    /// A YAML file with more fields for the RaftCluster's spec, such as `backup`. It is applied as a merge patch.
+    #[arg(long, value_name = "FILE")]
+    spec_file: Option<PathBuf>,
+    /// The singleton's name [default: the workload's, with -ha if that name is taken or in a release].
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// The singleton's container, if there are several.
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+    /// The volume with the singleton's files [default: its PVCs, except those that both pods can share].
+    #[arg(long, value_name = "VOLUME")]
+    files: Option<String>,
     /// How much the files may take, such as 2Gi [default: the size of their PVC].
     #[arg(long, value_name = "QUANTITY", value_parser = sizes::parse)]
     size: Option<u64>,
@@ -91,9 +106,9 @@ pub(super) struct Convert {
     /// The mountPath of files that the program can lose, such as a cache. It gets an emptyDir. Repeatable.
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     scratch: Vec<String>,
-    /// The image's ENTRYPOINT, followed by its CMD unless the container has `args`. Needed if the container has no `command`.
+    /// The image's ENTRYPOINT, followed by its CMD unless the container has `args`. `convert` needs it if the container has no `command`.
     #[arg(last = true)]
-    command: Vec<String>,
+    pub(super) command: Vec<String>,
 }
 
 /// What was read.
@@ -111,6 +126,8 @@ struct Input<'a> {
 struct Draft {
     metadata: Map<String, Value>,
     spec: Map<String, Value>,
+    /// The PVCs whose files are stored.
+    claims: Vec<String>,
     notes: Vec<String>,
     /// What the user must change in other objects. These are problems in a release, which is applied as it is, and otherwise notes.
     tasks: Vec<String>,
@@ -151,20 +168,10 @@ pub(super) fn convert(how: &Convert, namespace: Option<&str>) -> ExitCode {
 }
 
 fn read<'a>(how: &Convert, namespace: Option<&'a str>) -> Result<Input<'a>, String> {
-    let manifests = |paths: &[PathBuf]| {
-        input::read_any(paths, how.recursive, namespace).map_err(|error| error_chain(&error))
-    };
-    let patch = |path: &Path| {
-        let mut objects = manifests(&[path.to_owned()])?.into_iter().flat_map(|manifest| manifest.objects);
-        match (objects.next().map(|object| object.value), objects.next()) {
-            (Some(Value::Object(fields)), None) => Ok(fields),
-            _ => {
-                Err(format!("--spec-file {}: write one YAML mapping, such as `backup: ...`", path.display()))
-            }
-        }
-    };
-    let patch = how.spec_file.as_deref().map(patch).transpose()?.unwrap_or_default();
-    Ok(Input { manifests: manifests(&how.filename)?, patch, namespace })
+    let patch = how.choices.patch()?;
+    let manifests =
+        input::read_any(&how.filename, how.recursive, namespace).map_err(|error| error_chain(&error))?;
+    Ok(Input { manifests, patch, namespace })
 }
 
 fn convert_input(how: &Convert, input: &Input<'_>) -> Result<Converted, String> {
@@ -178,7 +185,7 @@ fn convert_input(how: &Convert, input: &Input<'_>) -> Result<Converted, String> 
         ));
     }
     if workload::is_singleton(&source, &objects, how.singleton)? {
-        return convert_singleton(how, input, source, objects);
+        return convert_singleton(how, input, source, &objects);
     }
     if let Some(flag) = how.flag_for_singleton() {
         return Err(format!("{flag} is only for a singleton: pass --singleton, or leave it out"));
@@ -191,26 +198,47 @@ fn convert_input(how: &Convert, input: &Input<'_>) -> Result<Converted, String> 
     Ok(draft.finish(yaml::write(&cluster), false))
 }
 
+/// A workload as a singleton.
+struct Singleton {
+    draft: Draft,
+    cluster: Value,
+    /// The Service that becomes the leader Service.
+    service: Option<Object>,
+    /// The other objects of the workload's namespace.
+    objects: Vec<Object>,
+}
+
+fn singleton(
+    how: &Convert,
+    patch: &Map<String, Value>,
+    source: &mut Object,
+    all: &[Object],
+) -> Result<Singleton, String> {
+    let mut objects = Vec::from_iter(all.iter().filter(|other| other.shares_namespace(source)).cloned());
+    volumes::make_scratch(&mut source.value, &how.choices.scratch)?;
+    let mut draft = workload::draft(source, true)?;
+    singleton::add(&mut draft, how, source, &objects)?;
+    let service = services::take(&mut draft, source, &mut objects);
+    if how.release && service.is_some() {
+        release::keep_leader_service(&mut draft);
+    }
+    yaml::merge(&mut draft.spec, patch);
+    singleton::check_runtime(&mut draft);
+    mesh::check(&mut draft, source, all);
+    neighbors::check(&mut draft, source, &objects);
+    let name = draft.choose_name(how, source, &objects);
+    let cluster = draft.named(&name, source, &objects);
+    Ok(Singleton { draft, cluster, service, objects })
+}
+
 fn convert_singleton(
     how: &Convert,
     input: &Input<'_>,
     mut source: Object,
-    all: Vec<Object>,
+    all: &[Object],
 ) -> Result<Converted, String> {
-    let mut objects = Vec::from_iter(all.iter().filter(|other| other.shares_namespace(&source)).cloned());
-    volumes::make_scratch(&mut source.value, &how.scratch)?;
-    let mut draft = workload::draft(&source, true)?;
-    singleton::add(&mut draft, how, &source, &objects)?;
-    let service = services::take(&mut draft, &source, &mut objects);
-    if how.release && service.is_some() {
-        release::keep_leader_service(&mut draft);
-    }
-    yaml::merge(&mut draft.spec, &input.patch);
-    singleton::check_runtime(&mut draft);
-    mesh::check(&mut draft, &source, &all);
-    neighbors::check(&mut draft, &source, &objects);
-    let name = draft.choose_name(how, &source, &objects);
-    let cluster = draft.named(&name, &source, &objects);
+    let Singleton { mut draft, cluster, service, objects } = singleton(how, &input.patch, &mut source, all)?;
+    let name = text(&cluster, "/metadata/name").to_owned();
     if !how.release {
         services::note_others(&mut draft, &source, &objects);
         draft.notes.insert(0, neighbors::next_steps(&source, service.as_ref()));
@@ -227,19 +255,35 @@ fn convert_singleton(
     Ok(draft.finish(release::write(input, &replacements)?, true))
 }
 
+impl Choices {
+    /// The contents of `--spec-file`.
+    fn patch(&self) -> Result<Map<String, Value>, String> {
+        let Some(path) = &self.spec_file else { return Ok(Map::new()) };
+        let manifests =
+            input::read_any(std::slice::from_ref(path), false, None).map_err(|error| error_chain(&error))?;
+        let mut objects = manifests.into_iter().flat_map(|manifest| manifest.objects);
+        match (objects.next().map(|object| object.value), objects.next()) {
+            (Some(Value::Object(fields)), None) => Ok(fields),
+            _ => {
+                Err(format!("--spec-file {}: write one YAML mapping, such as `backup: ...`", path.display()))
+            }
+        }
+    }
+}
+
 impl Convert {
     /// The first argument that needs a singleton.
     fn flag_for_singleton(&self) -> Option<&'static str> {
         let given = [
             ("--release", self.release),
-            ("--name", self.name.is_some()),
-            ("--container", self.container.is_some()),
-            ("--files", self.files.is_some()),
+            ("--name", self.choices.name.is_some()),
+            ("--container", self.choices.container.is_some()),
+            ("--files", self.choices.files.is_some()),
             ("--start-empty", self.start_empty),
-            ("--size", self.size.is_some()),
-            ("--storage-class", self.storage_class.is_some()),
-            ("--scratch", !self.scratch.is_empty()),
-            ("a command", !self.command.is_empty()),
+            ("--size", self.choices.size.is_some()),
+            ("--storage-class", self.choices.storage_class.is_some()),
+            ("--scratch", !self.choices.scratch.is_empty()),
+            ("a command", !self.choices.command.is_empty()),
         ];
         given.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
     }
@@ -259,7 +303,7 @@ impl Draft {
     fn choose_name(&mut self, how: &Convert, source: &Object, others: &[Object]) -> String {
         let own = source.name().unwrap_or_default().to_owned();
         let suffixed = format!("{own}-ha");
-        if let Some(name) = &how.name {
+        if let Some(name) = &how.choices.name {
             return name.clone();
         }
         // In a release the name must not depend on the other objects. If an upgrade changed it, an empty cluster would replace this one.
@@ -320,15 +364,15 @@ impl Draft {
 }
 
 /// The items of the list at a JSON pointer; none if there is no list.
-fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
+pub(super) fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     value.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+pub(super) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// An object's kind and name, for messages.
-fn title(object: &Object) -> String {
+pub(super) fn title(object: &Object) -> String {
     format!("{} {}", object.kind().unwrap_or_default(), object.name().unwrap_or_default())
 }

@@ -20,6 +20,9 @@ pub enum PluginError {
     /// A migration has not started or has failed.
     #[error("{0}")]
     NotMigrated(String),
+    /// An adoption was refused, or has failed.
+    #[error("{0}")]
+    NotAdopted(String),
     /// There is no such RaftCluster.
     #[error("there is no RaftCluster {namespace}/{name}: see `kubectl get raftclusters -A`")]
     NoCluster {

@@ -2,9 +2,10 @@
 //! person who runs it.
 //!
 //! `cluster_reader` gathers the RaftCluster, its pods and the leader's own status; `view` makes one plain value of them, and `render` the
-//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `backup`, `migrate` and `recover` need the
+//! text; both are pure. `ask` runs the sidecar's own commands in a pod, as `kubectl exec` does. Only `adopt`, `backup`, `migrate` and `recover` need the
 //! operator; the other commands work while it is down.
 
+mod adopt;
 mod app;
 mod args;
 mod ask;

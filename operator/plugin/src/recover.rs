@@ -189,7 +189,7 @@ fn terminating(claims: &[PersistentVolumeClaim], lost: &[String]) -> Vec<String>
     names.filter(|claim| !lost.iter().any(|pod| claim.ends_with(&format!("-{pod}")))).collect()
 }
 
-async fn confirm(name: &str) -> Result<(), Refusal> {
+pub(super) async fn confirm(name: &str) -> Result<(), Refusal> {
     let mut out = io::stdout();
     write!(out, "Type the name of the RaftCluster to continue: ").and_then(|()| out.flush()).ok();
     let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;

@@ -117,7 +117,7 @@ pub(super) async fn rollout(reader: &ClusterReader<'_>, how: &Rollout) -> Result
     Ok(())
 }
 
-fn say(line: &str) {
+pub(super) fn say(line: &str) {
     // A closed pipe (`| head`) is no error.
     output::line(&mut io::stdout(), &printable(line)).ok();
 }

@@ -17,7 +17,7 @@ use super::errors::PluginError;
 use super::render::render;
 use super::view::{View, view};
 use super::{
-    app, ask, backup, complete, errors, export, kubeconfig, migrate, program, quorum, recover, report,
+    adopt, app, ask, backup, complete, errors, export, kubeconfig, migrate, program, quorum, recover, report,
     rollout, scrub, upload,
 };
 
@@ -60,6 +60,7 @@ async fn dispatch(place: &Place, verb: Verb) -> Result<(), PluginError> {
                 once(&reader(&how.name), how).await
             }
         }
+        Verb::Adopt(how) => adopt::adopt(&client, &namespace, how).await,
         Verb::Exec(how) => program::exec(&reader(&how.name), place, how).await,
         Verb::Logs(how) => program::logs(&reader(&how.name), place, how).await,
         Verb::Rollout(how) => rollout::rollout(&reader(how.name()), how).await,

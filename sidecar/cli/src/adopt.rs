@@ -16,7 +16,10 @@ use crate::output::note;
 pub fn print_command_if_asked() -> Option<ExitCode> {
     std::env::var_os(PRINT_COMMAND_VARIABLE)?;
     let words: Option<Vec<String>> = std::env::args_os().map(|word| word.into_string().ok()).collect();
-    Some(writeln!(io::stdout(), "{}", serde_json::json!(words)).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+    Some(
+        writeln!(io::stdout(), "{}", serde_json::json!(words))
+            .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS),
+    )
 }
 
 pub(crate) fn hook(verb: AdoptVerb) -> Result<(), CliError> {

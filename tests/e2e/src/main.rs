@@ -62,6 +62,9 @@ struct Args {
     /// How much the scenario `singleton-databases` pushes to Gitea before its faults. With any, it also pushes during them.
     #[arg(long, default_value_t = 0, value_name = "MIB")]
     repositories_mib: u64,
+    /// The size of Django's files in the scenario `singleton-adopt`. Half is in its database.
+    #[arg(long, default_value_t = 32, value_name = "MIB")]
+    adopted_mib: u64,
     /// `kubectl outrigger`, as it is released.
     #[arg(long, default_value = "target/release/kubectl-outrigger", value_name = "FILE")]
     plugin: PathBuf,
@@ -100,6 +103,7 @@ struct World {
     velero: Option<PathBuf>,
     many: usize,
     repositories_mib: u64,
+    adopted_mib: u64,
     plugin: PathBuf,
     chart: PathBuf,
     released: Vec<Released>,
@@ -159,9 +163,31 @@ fn run() -> Result<bool> {
     if let Some(unknown) = args.scenarios.iter().find(|name| all.iter().all(|found| found.name != **name)) {
         bail!("there is no scenario {unknown}: --list names them");
     }
-    let Args { audit_log, operator, velero, many, repositories_mib, plugin, chart, released, soak, .. } =
-        args;
-    let world = World { audit_log, operator, velero, many, repositories_mib, plugin, chart, released, soak };
+    let Args {
+        audit_log,
+        operator,
+        velero,
+        many,
+        repositories_mib,
+        adopted_mib,
+        plugin,
+        chart,
+        released,
+        soak,
+        ..
+    } = args;
+    let world = World {
+        audit_log,
+        operator,
+        velero,
+        many,
+        repositories_mib,
+        adopted_mib,
+        plugin,
+        chart,
+        released,
+        soak,
+    };
     all.retain(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
     let chosen = args.shard.select(&all);
     ensure!(!chosen.is_empty(), "this shard has no scenario: use fewer shards");

@@ -11,7 +11,7 @@ use super::{Draft, text, title};
 use crate::check::input::Object;
 
 /// The API groups whose objects name the ports of pods, each with its kind if the others name those of Services.
-const POLICIES: [(&str, Option<&str>); 11] = [
+pub(crate) const POLICIES: [(&str, Option<&str>); 11] = [
     ("cilium.io", None),
     ("crd.antrea.io", None),
     ("crd.projectcalico.org", None),

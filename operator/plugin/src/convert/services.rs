@@ -102,7 +102,7 @@ fn is_target(route: &Route, port: &Value) -> bool {
         })
 }
 
-fn is_headless(service: &Object) -> bool {
+pub(super) fn is_headless(service: &Object) -> bool {
     text(&service.value, "/spec/clusterIP") == "None"
 }
 

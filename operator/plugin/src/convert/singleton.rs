@@ -13,10 +13,10 @@ pub(super) fn add(
 ) -> Result<(), String> {
     let persistent = volumes::persistent(&source.value);
     let containers = items(&source.value, "/spec/template/spec/containers");
-    let (index, container) = choose_container(containers, how.container.as_deref(), &persistent)?;
+    let (index, container) = choose_container(containers, how.choices.container.as_deref(), &persistent)?;
     let name = text(container, "/name");
-    let volume = volumes::choose(how, &source.value, container)?;
-    let command = command(container, &how.command)?;
+    let stored = volumes::choose(how, &source.value, container, others)?;
+    let command = command(container, &how.choices.command)?;
     if text(&command, "/0") == "/init" {
         draft.problems.push(
             "the command /init is usually s6-overlay, which runs only as PID 1: name the service's own program instead, or write /./init if \
@@ -39,22 +39,27 @@ pub(super) fn add(
         ));
     }
     let mut singleton = Map::from_iter([("container".to_owned(), json!(name))]);
-    if let Some(volume) = volume {
+    if let Some(volume) = stored.first() {
         // A volume that was an emptyDir has nothing to import.
-        let awaits_import = !how.start_empty && persistent.contains(&volume);
-        let files = if awaits_import {
-            json!({"volume": volume, "waitForImport": true})
-        } else {
-            json!({"volume": volume})
-        };
-        singleton.insert("files".to_owned(), files);
-        volumes::store(draft, container, volume, awaits_import);
-        let files_bytes = storage::keep(draft, how, source, others, volume);
+        let awaits_import = !how.start_empty && persistent.contains(volume);
+        let mut files = Map::from_iter([("volume".to_owned(), json!(volume))]);
+        let flags =
+            [("wholeVolume", volumes::store(draft, container, &stored)), ("waitForImport", awaits_import)];
+        files.extend(
+            flags.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| (field.to_owned(), json!(true))),
+        );
+        singleton.insert("files".to_owned(), Value::Object(files));
+        if awaits_import && !how.is_adoption {
+            volumes::note_import(draft, container, &stored);
+        }
+        draft.claims =
+            stored.iter().filter_map(|volume| storage::claim_name(&source.value, volume)).collect();
+        let files_bytes = storage::keep(draft, how, source, others, &stored);
         sizes::fit(draft, index, volume, files_bytes);
     } else if !how.no_files {
         draft.notes.push("no files are stored, because the container has no persistent volume: name an emptyDir with --files to keep its files".to_owned());
     }
-    volumes::check_others(draft, how, source, others, volume);
+    volumes::check_others(draft, how, source, others, &stored);
     draft.spec.insert("singleton".to_owned(), Value::Object(singleton));
     draft.spec.insert("access".to_owned(), json!({"scope": "Pod"}));
     Ok(())
@@ -75,7 +80,7 @@ pub(super) fn check_runtime(draft: &mut Draft) {
     }
 }
 
-fn choose_container<'a>(
+pub(super) fn choose_container<'a>(
     containers: &'a [Value],
     wanted: Option<&str>,
     persistent: &[&str],

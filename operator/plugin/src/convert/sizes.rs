@@ -62,6 +62,27 @@ pub(super) fn fit(draft: &mut Draft, container: usize, volume: &str, files_bytes
     ));
 }
 
+/// Warns if a RaftCluster's pods would be evicted before its files have reached their quota.
+pub(crate) fn check_disk_limit(cluster: &Value) -> Option<String> {
+    cluster.pointer("/spec/singleton/files")?;
+    let pod = cluster.pointer("/spec/template/spec")?;
+    let all = items(pod, "/initContainers").iter().chain(items(pod, "/containers"));
+    let limit =
+        all.filter_map(|it| bytes(it, &format!("/resources/limits/{DISK}"))).reduce(u64::saturating_add)?;
+    let quota = bytes(cluster, "/spec/consensus/quota")
+        .or_else(|| quantity::bytes(&ConsensusSpec::default().quota))?;
+    let files = quota / QUOTA_PERCENT * 100 / MI * MI;
+    let needed = 2 * files.saturating_sub(MI) + WRAPPER_DISK_BYTES;
+    (limit < needed).then(|| {
+        format!(
+            "the files count against the limit of {DISK}, which is {}, and the quota admits {} of them: raise it to {}, or the pod can be evicted",
+            written(limit),
+            written(files),
+            written(2 * files + WRAPPER_DISK_BYTES)
+        )
+    })
+}
+
 fn raise_resources(pod: &mut Value, container: usize, memory_bytes: u64, disk_bytes: u64) {
     // The kubelet counts the emptyDirs against the sum of the limits that are set, even if they are all other containers'.
     let all = || items(pod, "/initContainers").iter().chain(items(pod, "/containers"));

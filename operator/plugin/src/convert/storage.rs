@@ -1,10 +1,11 @@
 //! Carries the PVC of a singleton's files over to `spec.storage`. Its class and annotations may be what encrypts the data.
 
+use outrigger_files::MAX_BYTES;
 use outrigger_resources::cluster::build::INSTANCE_LABEL;
 use serde_json::{Map, Value, json};
 
 use super::workload::{deletes_claims, own_metadata, pod_volume};
-use super::{Convert, Draft, items, sizes, text, title};
+use super::{Choices, Convert, Draft, items, sizes, text, title, yaml};
 use crate::check::input::Object;
 
 /// Older than `spec.storageClassName`, and Kubernetes still prefers it.
@@ -26,36 +27,53 @@ pub(super) fn keep(
     how: &Convert,
     source: &Object,
     others: &[Object],
-    volume: &str,
+    volumes: &[&str],
 ) -> Option<u64> {
-    let mut storage = Map::new();
-    let mut class = how.storage_class.as_deref();
-    let mut bytes = how.size;
-    if let Some(name) = claim_name(&source.value, volume) {
-        if let Some(claim) = claim(&source.value, others, volume) {
-            class = class.or_else(|| class_of(draft, claim, &name));
-            bytes = bytes.or_else(|| size_of(draft, claim, &name));
-            storage.extend(metadata(claim).map(|metadata| ("metadata".to_owned(), metadata)));
-        } else if class.is_none() || bytes.is_none() {
+    let Choices { storage_class, size, .. } = &how.choices;
+    let (mut storage, mut classes, mut sizes) = (Map::new(), Vec::new(), Vec::new());
+    for volume in volumes {
+        let name = claim_name(&source.value, volume);
+        let own = claim(&source.value, others, volume);
+        let found =
+            own.or_else(|| pod_volume(&source.value, volume).pointer("/ephemeral/volumeClaimTemplate"));
+        if let Some(found) = found {
+            let name = name.as_deref().unwrap_or(volume);
+            classes.push(storage_class.as_deref().or_else(|| class_of(draft, found, name)));
+            sizes.extend(size.or_else(|| size_of(draft, found, name)));
+        }
+        yaml::merge(
+            &mut storage,
+            &own.and_then(metadata).map(|it| ("metadata".to_owned(), it)).into_iter().collect(),
+        );
+        let Some(name) = name else { continue };
+        if found.is_none() && (storage_class.is_none() || size.is_none()) {
             draft.problems.push(format!(
                 "the PVC {name} is not in the input, so its StorageClass and size would be lost: add it, or pass both --storage-class and --size"
             ));
         }
         check_old_claim(draft, how, source, others, &name);
-    } else if let Some(claim) = pod_volume(&source.value, volume).pointer("/ephemeral/volumeClaimTemplate") {
-        class = class.or_else(|| class_of(draft, claim, volume));
-        bytes = bytes.or_else(|| size_of(draft, claim, volume));
     }
+    classes.dedup();
+    let (all, sum) = (volumes.join(", "), sizes.iter().sum::<u64>());
+    if classes.len() > 1 {
+        draft.problems.push(format!("the volumes {all} have different StorageClasses, and are stored together: choose one with --storage-class"));
+    }
+    if size.is_none() && sum > MAX_BYTES {
+        draft.problems.push(format!(
+            "the volumes {all} are larger than 25Gi together: pass --size with what the files may take"
+        ));
+    }
+    let class = storage_class.as_deref().or(classes.first().copied().flatten());
     storage.extend(class.map(|class| ("storageClassName".to_owned(), json!(class))));
     draft.spec.extend((!storage.is_empty()).then(|| ("storage".to_owned(), Value::Object(storage))));
-    bytes
+    size.or((sum > 0).then_some(sum))
 }
 
 fn template<'a>(workload: &'a Value, volume: &str) -> Option<&'a Value> {
     items(workload, "/spec/volumeClaimTemplates").iter().find(|claim| text(claim, "/metadata/name") == volume)
 }
 
-fn claim_name(workload: &Value, volume: &str) -> Option<String> {
+pub(super) fn claim_name(workload: &Value, volume: &str) -> Option<String> {
     if template(workload, volume).is_some() {
         let ordinal = workload.pointer("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
         return Some(format!("{volume}-{}-{ordinal}", text(workload, "/metadata/name")));
@@ -104,7 +122,9 @@ fn check_old_claim(draft: &mut Draft, how: &Convert, source: &Object, others: &[
     } else {
         "keep it until its files are imported"
     };
-    draft.notes.push(format!("the program no longer uses the PVC {name}: {advice}"));
+    draft
+        .notes
+        .extend((!how.is_adoption).then(|| format!("the program no longer uses the PVC {name}: {advice}")));
     let policy = source.value.pointer("/spec/persistentVolumeClaimRetentionPolicy");
     if policy.is_some_and(deletes_claims) {
         let deletion = format!(
@@ -127,7 +147,7 @@ fn check_old_claim(draft: &mut Draft, how: &Convert, source: &Object, others: &[
 }
 
 /// Whether a pod template anywhere in an object has the PVC.
-fn mounts(value: &Value, claim: &str) -> bool {
+pub(crate) fn mounts(value: &Value, claim: &str) -> bool {
     let inner = value.as_object().into_iter().flat_map(Map::values).chain(items(value, ""));
     text(value, "/persistentVolumeClaim/claimName") == claim
         || inner.into_iter().any(|inner| mounts(inner, claim))

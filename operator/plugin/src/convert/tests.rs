@@ -313,7 +313,8 @@ fn what_a_live_object_has_gathered_does_not_reach_the_new_cluster() {
 fn what_would_be_a_guess_needs_a_flag() {
     let two_volumes = APP
         .replace("subPath: db}]", "subPath: db}, {name: keys, mountPath: /k}]")
-        .replace("secret: {", "persistentVolumeClaim: {");
+        .replace("secret: {", "nfs: {")
+        .replace("ReadWriteOnce", "ReadWriteMany");
     for (manifests, flags, expected) in [
         (APP.to_owned(), "", "add its image's ENTRYPOINT after --"),
         (format!("{APP}---{SET}"), "", "deployment/notes, statefulset/db: name exactly one"),
@@ -324,7 +325,7 @@ fn what_would_be_a_guess_needs_a_flag() {
         (format!("{APP}{AUTOSCALER}"), "-- a", "has a HorizontalPodAutoscaler: pass --singleton"),
         (APP.replace(CLAIM, "hostPath: {path: /srv}"), "-- a", "pass --files data if it holds"),
         (APP.to_owned(), "-- [/notes] [serve]", "leave out the brackets"),
-        (two_volumes, "-- a", "data (/data), keys (/k), and only one can be stored"),
+        (two_volumes, "-- a", "data, keys, none of which is a PVC for one node"),
         (APP.to_owned(), "--files keys -- a", "no writable mount"),
         (SET.to_owned(), "--singleton -- a", "has a command already"),
         (SET.to_owned(), "--files data", "only for a singleton"),

@@ -1,4 +1,4 @@
-//! Decides what becomes of each volume of a singleton. One is stored, and the loss of any other's files needs the user's word.
+//! Decides what becomes of each volume of a singleton. Some are stored, and the loss of any other's files needs the user's word.
 
 use std::path::Path;
 
@@ -75,87 +75,109 @@ pub(super) fn make_scratch(workload: &mut Value, paths: &[String]) -> Result<(),
         }
         let is_used = containers(workload).any(|container| mounts(container, volume).next().is_some());
         if let Some(Value::Object(spec)) = workload.get_mut("spec") {
-            replace(spec, if is_used { "" } else { volume }, json!({"name": name, "emptyDir": {}}));
+            replace(spec, &[if is_used { "" } else { volume }], json!({"name": name, "emptyDir": {}}));
         }
     }
     Ok(())
 }
 
-/// The volume to store. The wrapper stores one directory and knows its files by their paths, so the volume must have one mount.
+/// The volumes to store. The first one's name stays.
 pub(super) fn choose<'a>(
     how: &'a Convert,
     workload: &'a Value,
     container: &Value,
-) -> Result<Option<&'a str>, String> {
-    let written = Vec::from_iter(persistent(workload).into_iter().filter(|volume| writes(container, volume)));
-    let paths =
-        |volume: &str| Vec::from_iter(mounts(container, volume).map(|it| text(it, "/mountPath"))).join(", ");
-    if let Some(device) = items(container, "/volumeDevices").first().filter(|_| !how.no_files) {
+    others: &[Object],
+) -> Result<Vec<&'a str>, String> {
+    let mut chosen =
+        Vec::from_iter(persistent(workload).into_iter().filter(|volume| writes(container, volume)));
+    if how.no_files {
+        return Ok(Vec::new());
+    }
+    if let Some(device) = items(container, "/volumeDevices").first() {
         return Err(format!(
             "the container uses the volume {} as a block device, which cannot be stored: mount a file system, or pass --no-files",
             text(device, "/name")
         ));
     }
-    let volume = match (how.files.as_deref(), written.as_slice()) {
-        _ if how.no_files => return Ok(None),
-        (Some(volume), _) if !writes(container, volume) => {
+    if let Some(volume) = how.choices.files.as_deref() {
+        let unknown = format!(
+            "--files {volume}: the container has no writable mount of that name; use one from its volumeMounts"
+        );
+        return writes(container, volume).then(|| vec![volume]).ok_or(unknown);
+    }
+    if chosen.len() > 1 {
+        let all = chosen.join(", ");
+        let is_own = |volume: &&str| {
+            storage::claim_name(workload, volume).is_some()
+                && !storage::claim(workload, others, volume).is_some_and(is_shared)
+        };
+        chosen.retain(is_own);
+        if chosen.is_empty() {
             return Err(format!(
-                "--files {volume}: the container has no writable mount of that name; use one from its volumeMounts"
+                "the container writes to the volumes {all}, none of which is a PVC for one node: name the one to store with --files"
             ));
         }
-        (Some(volume), _) | (None, &[volume]) => volume,
-        (None, []) => return Ok(None),
-        (None, several) => {
-            let several =
-                Vec::from_iter(several.iter().map(|volume| format!("{volume} ({})", paths(volume))));
+    }
+    for volume in &chosen {
+        // A manifest need not say whether a hostPath is data or a socket, and cannot say whether a subPath is a file.
+        if pod_volume(workload, volume).get("hostPath").is_some() {
             return Err(format!(
-                "the container writes to the volumes {}, and only one can be stored: name it with --files if both pods can share the \
-                 others, pass --scratch PATH for files that the program can lose, or keep its data in one directory",
-                several.join(", ")
+                "the container writes to the hostPath {volume}, which the standby's node does not share: pass --files {volume} if it holds \
+                 the program's data, or else --no-files"
             ));
         }
-    };
-    if mounts(container, volume).count() > 1 {
-        return Err(format!(
-            "the container mounts the volume {volume} at {}, and only one directory can be stored: pass --scratch PATH for files that the \
-             program can lose, or mount the volume once and point the program to its subdirectories",
-            paths(volume)
-        ));
+        if let Some(path) =
+            mounts(container, volume).map(sub_path).find(|path| Path::new(path).extension().is_some())
+        {
+            return Err(format!(
+                "the subPath {path} of the volume {volume} looks like a file, and only a directory can be stored: mount the directory that \
+                 has it, or pass --files {volume} if it is one"
+            ));
+        }
     }
-    if how.files.is_some() {
-        return Ok(Some(volume));
-    }
-    // A manifest need not say whether a hostPath is data or a socket, and cannot say whether a subPath is a file.
-    if pod_volume(workload, volume).get("hostPath").is_some() {
-        return Err(format!(
-            "the container writes to the hostPath {volume}, which the standby's node does not share: pass --files {volume} if it holds the \
-             program's data, or else --no-files"
-        ));
-    }
-    match mounts(container, volume).map(sub_path).find(|path| Path::new(path).extension().is_some()) {
-        Some(path) => Err(format!(
-            "the subPath {path} of the volume {volume} looks like a file, and only a directory can be stored: mount the directory that has \
-             it, or pass --files {volume} if it is one"
-        )),
-        None => Ok(Some(volume)),
-    }
+    Ok(chosen)
 }
 
-/// Turns the files' volume into an emptyDir.
-pub(super) fn store(draft: &mut Draft, container: &Value, volume: &str, awaits_import: bool) {
-    if pod_volume(&json!({"spec": draft.spec}), volume).get("emptyDir").is_none() {
-        replace(&mut draft.spec, volume, json!({"name": volume, "emptyDir": {}}));
+/// Turns the files' volumes into one emptyDir, in which each of several has a directory. Returns whether the whole of it must be stored.
+pub(super) fn store(draft: &mut Draft, container: &Value, volumes: &[&str]) -> bool {
+    let [first, rest @ ..] = volumes else { return false };
+    if pod_volume(&json!({"spec": draft.spec}), first).get("emptyDir").is_none() {
+        replace(&mut draft.spec, volumes, json!({"name": first, "emptyDir": {}}));
     }
-    if awaits_import {
-        let part = match mounts(container, volume).map(sub_path).next().unwrap_or_default() {
-            "" => "the old volume".to_owned(),
-            path => format!("the old volume's subPath {path}, which must be a directory,"),
-        };
-        draft.notes.push(format!(
-            "the program waits for its files: once the old pod is gone, pass the contents of {part} to `outrigger files import`. For a new \
-             installation, convert with --start-empty"
-        ));
+    let Some(template) = draft.spec.get_mut("template").filter(|_| !rest.is_empty()) else {
+        return mounts(container, first).count() > 1;
+    };
+    for list in ["/spec/initContainers", "/spec/containers"] {
+        for mount in items_mut(template, list).flat_map(|container| items_mut(container, "/volumeMounts")) {
+            let field = if text(mount, "/subPathExpr").is_empty() { "subPath" } else { "subPathExpr" };
+            let (volume, below) = (text(mount, "/name"), sub_path(mount));
+            let path = json!(format!("{volume}/{below}").trim_end_matches('/'));
+            if let (true, Value::Object(mount)) = (volumes.contains(&volume), mount) {
+                mount.extend([("name".to_owned(), json!(first)), (field.to_owned(), path)]);
+            }
+        }
     }
+    true
+}
+
+/// Says what the program's directory is made of.
+pub(super) fn note_import(draft: &mut Draft, container: &Value, volumes: &[&str]) {
+    let paths = Vec::from_iter(volumes.iter().flat_map(|volume| mounts(container, volume)).map(sub_path));
+    let part = match (volumes, paths.as_slice()) {
+        ([_], [path]) if !path.is_empty() => {
+            format!("the contents of the old volume's subPath {path}, which must be a directory,")
+        }
+        ([_], _) => "the contents of the old volume".to_owned(),
+        _ => format!("a directory with the old volumes as its subdirectories {}", volumes.join(", ")),
+    };
+    draft.notes.push(format!(
+        "the program waits for its files: once the old pod is gone, pass {part} to `outrigger files import`. For a new installation, \
+         convert with --start-empty"
+    ));
+}
+
+fn is_shared(claim: &Value) -> bool {
+    items(claim, "/spec/accessModes").iter().any(|it| text(it, "").ends_with("Many"))
 }
 
 /// Checks the persistent volumes that are not stored.
@@ -164,10 +186,10 @@ pub(super) fn check_others(
     how: &Convert,
     source: &Object,
     others: &[Object],
-    stored: Option<&str>,
+    stored: &[&str],
 ) {
     let workload = &source.value;
-    for volume in persistent(workload).into_iter().filter(|volume| Some(*volume) != stored) {
+    for volume in persistent(workload).into_iter().filter(|volume| !stored.contains(volume)) {
         let found = pod_volume(workload, volume);
         let mut mounts = containers(workload).flat_map(|container| mounts(container, volume));
         let path = mounts.next().map_or("PATH", |mount| text(mount, "/mountPath"));
@@ -183,9 +205,6 @@ pub(super) fn check_others(
             )
         } else {
             let claim = storage::claim(workload, others, volume);
-            let is_shared = |claim: &Value| {
-                items(claim, "/spec/accessModes").iter().any(|it| text(it, "").ends_with("Many"))
-            };
             match claim.filter(|claim| !is_shared(claim)) {
                 Some(claim) => draft.problems.push(format!(
                     "two nodes cannot mount the PVC {}: give it the access mode ReadWriteMany, or pass --scratch {path} if the program can lose its files",
@@ -201,15 +220,15 @@ pub(super) fn check_others(
     }
 }
 
-/// Removes the volume or claim template `old` from a workload's or a RaftCluster's spec, and adds the volume `new`.
-fn replace(spec: &mut Map<String, Value>, old: &str, new: Value) {
+/// Removes the volumes or claim templates `old` from a workload's or a RaftCluster's spec, and adds the volume `new`.
+fn replace(spec: &mut Map<String, Value>, old: &[&str], new: Value) {
     if let Some(Value::Array(mut claims)) = spec.remove("volumeClaimTemplates") {
-        claims.retain(|claim| text(claim, "/metadata/name") != old);
+        claims.retain(|claim| !old.contains(&text(claim, "/metadata/name")));
         spec.extend((!claims.is_empty()).then(|| ("volumeClaimTemplates".to_owned(), Value::Array(claims))));
     }
     let pod = spec.get_mut("template").and_then(|template| template.get_mut("spec")?.as_object_mut());
     if let Some(Value::Array(volumes)) = pod.map(|pod| pod.entry("volumes").or_insert(json!([]))) {
-        volumes.retain(|other| text(other, "/name") != old);
+        volumes.retain(|other| !old.contains(&text(other, "/name")));
         volumes.push(new);
     }
 }

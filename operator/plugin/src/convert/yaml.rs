@@ -59,7 +59,7 @@ pub(super) fn unquoted(text: &str) -> Option<Value> {
 }
 
 /// A document in block style.
-pub(super) fn write(value: &Value) -> String {
+pub(crate) fn write(value: &Value) -> String {
     lines(value).into_iter().map(|line| line + "\n").collect()
 }
 

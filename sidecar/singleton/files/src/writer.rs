@@ -98,7 +98,8 @@ impl Writer {
     /// The conditions of the next transaction. If they fail, it must read the head.
     #[must_use]
     pub fn conditions(&self) -> Vec<Condition> {
-        let (Fence { key, token }, head) = (self.fence.clone(), Condition::Modified(self.keys.head(), self.head_revision));
+        let (Fence { key, token }, head) =
+            (self.fence.clone(), Condition::Modified(self.keys.head(), self.head_revision));
         if key == self.keys.import() {
             return vec![Condition::Modified(key, token), head];
         }

@@ -60,8 +60,12 @@ impl<K: Keyspace> Adoption<'_, K> {
         match stage {
             Stage::Copying => {}
             Stage::Finished if is_last => return Ok(Pass::default()),
-            Stage::Finished => return Err(FilesError::NotAdoptable("the cluster has got other files meanwhile")),
-            Stage::Returning | Stage::Abandoned => return Err(FilesError::NotAdoptable("going back has begun")),
+            Stage::Finished => {
+                return Err(FilesError::NotAdoptable("the cluster has got other files meanwhile"));
+            }
+            Stage::Returning | Stage::Abandoned => {
+                return Err(FilesError::NotAdoptable("going back has begun"));
+            }
         }
         let fence = self.enter(stage, unchanged).await?;
         let (store, on_failure) = (&mut self.store, &mut give_up_after(ATTEMPTS));
@@ -123,7 +127,8 @@ impl<K: Keyspace> Adoption<'_, K> {
         drop(fs::copy(self.scratch.join(INDEX), files.directory.index_path()));
         let (mut store, on_failure) = (self.store.clone(), &mut give_up_after(ATTEMPTS));
         let moment = store.moment(0, on_failure).await?;
-        let mut follower = Follower { files: &files, store: &mut store, monitor: files.next_monitor()?, moment };
+        let mut follower =
+            Follower { files: &files, store: &mut store, monitor: files.next_monitor()?, moment };
         // The program still serves, so a full disk or a slow download costs no downtime.
         let mirror = follower.catch_up(None, true, on_failure).await?;
         self.enter(Stage::Returning, unchanged).await?;
@@ -138,7 +143,8 @@ impl<K: Keyspace> Adoption<'_, K> {
     async fn stage(&mut self) -> Result<(Stage, Vec<Condition>), FilesError> {
         let key = self.store.keys.import();
         let found = self.store.get(key.clone(), &mut give_up_after(ATTEMPTS)).await?;
-        let mut unchanged = vec![Condition::Modified(key, found.as_ref().map_or(0, |found| found.mod_revision))];
+        let mut unchanged =
+            vec![Condition::Modified(key, found.as_ref().map_or(0, |found| found.mod_revision))];
         if let Some(found) = found {
             let stage = self.store.stage_in(&found);
             return Ok((stage.ok_or(FilesError::NotAdoptable("an import is running"))?, unchanged));

@@ -95,7 +95,9 @@ impl<K: Keyspace> Files<K> {
             standby.warn(format!("the imported files cannot be followed: {error}"));
             self.status.update(|report| report.warnings = vec![error.to_string()]);
         }
-        let Some(Mirror { tree, provenance, .. }) = mirror.as_ref().filter(|it| it.is_verified()) else { return };
+        let Some(Mirror { tree, provenance, .. }) = mirror.as_ref().filter(|it| it.is_verified()) else {
+            return;
+        };
         self.status.update(|report| report.warnings.clear());
         self.status.note_head(tree.head(), provenance.next_revision - 1);
     }

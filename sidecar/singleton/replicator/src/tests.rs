@@ -1,5 +1,6 @@
 //! Three candidates with real directories, and a keyspace in memory. Whatever happens to a standby, it takes over with the leader's files.
 
+mod adoption;
 mod keyspace;
 
 use std::collections::BTreeMap;

@@ -18,7 +18,12 @@ pub type Adoption<'a> = outrigger_replicator::Adoption<'a, Tunnel>;
 ///
 /// # Errors
 /// If the files could not be given back. That must be known before the old program is stopped.
-pub fn adoption<'a>(root: &'a Path, ignore: Ignore, scratch: &'a Path, owner: &str) -> Result<Adoption<'a>, TransferError> {
+pub fn adoption<'a>(
+    root: &'a Path,
+    ignore: Ignore,
+    scratch: &'a Path,
+    owner: &str,
+) -> Result<Adoption<'a>, TransferError> {
     if !root.is_dir() || rustix::fs::access(root, Access::WRITE_OK).is_err() {
         return Err(TransferError::NoWayBack);
     }

@@ -61,7 +61,9 @@ pub enum TransferError {
     #[error("another import is running, or was killed less than {0:?} ago: try again")]
     Busy(Duration),
     /// The import's key is held by an adoption.
-    #[error("`kubectl outrigger adopt` is moving these files: run it again to finish, or with --undo to go back")]
+    #[error(
+        "`kubectl outrigger adopt` is moving these files: run it again to finish, or with --undo to go back"
+    )]
     Adopting,
     /// An adoption could not be undone.
     #[error(

@@ -32,7 +32,9 @@ impl Tunnel {
     #[must_use]
     pub fn new() -> Self {
         let mut streams = Some(TokioIo::new(join(BufReader::with_capacity(BUFFER_BYTES, stdin()), stdout())));
-        let once = tower::service_fn(move |_| std::future::ready(streams.take().ok_or(io::Error::from(io::ErrorKind::BrokenPipe))));
+        let once = tower::service_fn(move |_| {
+            std::future::ready(streams.take().ok_or(io::Error::from(io::ErrorKind::BrokenPipe)))
+        });
         let endpoint = Endpoint::from_static("http://member")
             .http2_keep_alive_interval(PING_TIMEOUT / 6)
             .keep_alive_timeout(PING_TIMEOUT);

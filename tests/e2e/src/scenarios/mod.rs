@@ -44,6 +44,8 @@ mod scale;
 mod secure;
 mod service_name;
 mod singleton;
+mod singleton_adopt;
+mod singleton_adopt_kills;
 mod singleton_bench;
 mod singleton_databases;
 mod singleton_files;
@@ -194,6 +196,23 @@ pub(crate) const ALL: &[Scenario] = &[
         260,
         Alone("stops the operator and cuts a node off"),
         "a stock program runs in one pod at a time, through faults and updates"
+    ),
+    Scenario {
+        extra_time: |world| Duration::from_secs(world.adopted_mib / 2),
+        ..scenario!(
+            singleton_adopt,
+            "singleton-adopt",
+            420,
+            Alone("measures an outage"),
+            "adopt moves Django under writes and a StatefulSet of Redis, goes back by itself and on request, and migrations roll out"
+        )
+    },
+    scenario!(
+        singleton_adopt_kills,
+        "singleton-adopt-kills",
+        600,
+        Alone("counts Django's processes"),
+        "adopt and --undo are killed at 20 random moments, and never run two programs or lose a write"
     ),
     Scenario {
         extra_time: |world| Duration::from_secs(world.repositories_mib / 2),

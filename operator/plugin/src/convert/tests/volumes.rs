@@ -99,6 +99,16 @@ fn the_container_gets_room_for_the_wrapper_and_the_files() {
 }
 
 #[test]
+fn check_warns_about_a_limit_of_ephemeral_storage_that_convert_would_raise() {
+    let limited = wiki_with("    resources: {limits: {ephemeral-storage: 1Mi}}");
+    let mut cluster = run(&limited, "").unwrap().cluster;
+    assert_eq!(check_disk_limit(&cluster), None);
+    cluster["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["ephemeral-storage"] =
+        json!("2Gi");
+    assert!(check_disk_limit(&cluster).unwrap().contains("raise it to 2112Mi"));
+}
+
+#[test]
 fn an_init_container_that_mounts_the_files_stays_if_it_can_be_wrapped() {
     let with = |fields: &str| {
         wiki_with(&format!(
@@ -110,14 +120,16 @@ fn an_init_container_that_mounts_the_files_stays_if_it_can_be_wrapped() {
 }
 
 #[test]
-fn a_second_directory_is_refused_unless_the_program_can_lose_it() {
+fn a_second_directory_is_stored_too_unless_the_program_can_lose_it() {
     let logs = "{name: data, mountPath: /var/log, subPath: logs}";
     let wiki = wiki_with(&format!(
         "  - {{name: ship, image: a, volumeMounts: [{}]}}",
-        logs.replace("/var/log", "/in")
+        logs.replace("/var/log", "/in, readOnly: true")
     ))
     .replace(MOUNT, &format!("{{name: data, mountPath: /data, subPath: db}}, {logs}"));
-    is_refused(&wiki, "--container app", "mounts the volume data at /data, /var/log");
+    let files = json!({"volume": "data", "wholeVolume": true, "waitForImport": true});
+    assert_eq!(spec_of(&wiki, "")["singleton"]["files"], files);
+    is_refused(&wiki.replace("subPath: db", "subPathExpr: $(POD)"), "", "subPathExpr");
     let pod = &spec_of(&wiki, "--scratch /var/log/")["template"]["spec"];
     assert_eq!(
         pod["volumes"],
@@ -129,9 +141,18 @@ fn a_second_directory_is_refused_unless_the_program_can_lose_it() {
     is_refused(&wiki, "--scratch /var/lgo", "use one of /data, /var/log, /in");
     is_refused(&wiki.replace("/in", "/data"), "--scratch /data", "different directories");
 
-    let set = SET.replace("Delete}", "Retain}").replace("/d}]", "/d}, {name: wal, mountPath: /wal}]")
-        + "    - {metadata: {name: wal}}";
-    is_refused(&set, "--singleton", "data (/d), wal (/wal)");
+    let set =
+        SET.replace("Delete}", "Retain}").replace("/d}]", "/d}, {name: wal, mountPath: /wal, subPath: w}]")
+            + "    - {metadata: {name: wal}, spec: {resources: {requests: {storage: 9Gi}}}}";
+    let merged = spec_of(&set, "--singleton");
+    assert_eq!(
+        merged["template"]["spec"]["containers"][0]["volumeMounts"],
+        json!([{"name": "data", "mountPath": "/d", "subPath": "data"}, {"name": "data", "mountPath": "/wal", "subPath": "wal/w"}])
+    );
+    assert_eq!([&merged["singleton"]["files"], &merged["volumeClaimTemplates"]], [&files, &Value::Null]);
+    assert_eq!(merged["consensus"]["quota"], "23Gi");
+    is_refused(&set.replace(MODES, "storageClassName: fast"), "--singleton", "different StorageClasses");
+    is_refused(&set.replace("9Gi", "25Gi"), "--singleton", "larger than 25Gi together");
     is_refused(&set, "--singleton --files data", "new, empty PVC for the volume wal");
     assert!(spec_of(&set, "--singleton --scratch /wal")["volumeClaimTemplates"].is_null());
 

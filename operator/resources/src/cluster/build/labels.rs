@@ -32,6 +32,8 @@ pub const TEMPLATE_LABEL: &str = "outrigger.dev/claim-template";
 pub const CLAIM_SPEC_LABEL: &str = "outrigger.dev/claim-spec";
 /// On a claim: the cluster whose data is on the volume.
 pub const CLUSTER_ANNOTATION: &str = "outrigger.dev/cluster-id";
+/// On a RaftCluster: the workload that `kubectl outrigger adopt` is replacing with it. Until then, that command manages the workload's Service.
+pub const ADOPTING_ANNOTATION: &str = "outrigger.dev/adopting";
 pub use outrigger_plan::keep::KEEP_ANNOTATION;
 /// Argo CD prunes objects that carry this label with an Application's name and are in none of its manifests.
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";

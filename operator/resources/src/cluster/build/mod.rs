@@ -34,9 +34,10 @@ use serde_json::Value;
 pub use self::arbiter::arbiter_set;
 pub use self::client_port::{CLIENT_CA_FILE, Exposure, PortFlags, SERVER_TLS_VOLUME, server_names};
 pub use self::labels::{
-    ARBITER_LABEL, CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL, DEFAULT_ACCESS_LABEL,
-    GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION, LEARNER_LABEL, OPERATOR_LABEL,
-    SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, pool_selector, selector, without_other_clusters,
+    ADOPTING_ANNOTATION, ARBITER_LABEL, CLAIM_SPEC_LABEL, CLUSTER_ANNOTATION, CLUSTER_LABEL,
+    DEFAULT_ACCESS_LABEL, GATES_READINESS_ANNOTATION, INSTANCE_LABEL, JOB_LABEL, KEEP_ANNOTATION,
+    LEARNER_LABEL, OPERATOR_LABEL, SIDECAR_READY_LABEL, TEMPLATE_LABEL, all as labels_of, pool_selector,
+    selector, without_other_clusters,
 };
 pub(super) use self::labels::{MEMBER_LABEL, NAMESPACE_LABEL};
 pub use self::leader_service::{LEADER_LABEL, leader_service};

@@ -150,7 +150,9 @@ pub(super) async fn objects(
 /// A Service of that name is usually the one of the Deployment that the singleton replaces. It would select the new pods too, and send
 /// clients to pods in which the program does not run.
 fn awaited_service(Snapshot { request, objects, facts, .. }: &Snapshot<'_>) -> Option<String> {
-    let is_new = objects.main.set.is_none() && facts.founding.cluster().is_none();
+    let is_new = objects.main.set.is_none()
+        && facts.founding.cluster().is_none()
+        && !leader_service::is_adopting(request);
     let service = request.live.spec.effective_leader_service()?;
     (is_new && request.wanted.singleton.is_some()).then(|| service.service_name(&request.wanted.name.0))
 }

@@ -42,6 +42,11 @@ pub(super) fn route(request: &Request<'_>) -> Option<RouteStatus> {
     Target::of(request.live).map(|target| request.tools.router.status(&target))
 }
 
+/// Whether `kubectl outrigger adopt` keeps the old workload's Service from selecting the new pods, until it hands that over.
+pub(super) fn is_adopting(request: &Request<'_>) -> bool {
+    request.live.annotations().contains_key(build::ADOPTING_ANNOTATION)
+}
+
 /// Applies the Service, or removes one that is no longer wanted.
 pub(super) async fn apply(
     snapshot: &Snapshot<'_>,
@@ -89,6 +94,10 @@ pub(super) async fn apply(
     }
     let mut applied = applier.finish();
     applied.differed |= differed;
+    // The remedy for a conflict is to delete the Service, which still leads to the old program.
+    applied
+        .obstacles
+        .retain(|it| !(matches!(it, Obstacle::NameConflict(_)) && is_adopting(snapshot.request)));
     Ok((LeaderService { record, obstacle: applied.obstacles.first().cloned() }, applied))
 }
 

@@ -1,0 +1,58 @@
+//! Converts a running workload for `kubectl outrigger adopt`. What a note would ask the user to do is a problem here.
+
+use serde_json::Value;
+
+use super::{Choices, Convert, Singleton, items, services, singleton, text, volumes, workload, yaml};
+use crate::check::input::Object;
+
+/// What replaces a workload.
+#[derive(Debug)]
+pub(crate) struct Conversion {
+    pub(crate) cluster: Value,
+    /// The PVCs whose files are stored.
+    pub(crate) claims: Vec<String>,
+    /// Each Service of the workload as it is, and as it leads to the new program.
+    pub(crate) services: Vec<[Value; 2]>,
+    pub(crate) notes: Vec<String>,
+    pub(crate) problems: Vec<String>,
+}
+
+/// The container that becomes the singleton.
+pub(crate) fn container<'a>(choices: &Choices, workload: &'a Value) -> Result<&'a Value, String> {
+    let (all, persistent) =
+        (items(workload, "/spec/template/spec/containers"), volumes::persistent(workload));
+    singleton::choose_container(all, choices.container.as_deref(), &persistent)
+        .map(|(_, container)| container)
+}
+
+/// Whether a label selector matches a pod.
+pub(crate) fn selects(selector: &Value, pod: &Object) -> bool {
+    let value = serde_json::json!({"spec": {"template": pod.value}});
+    workload::is_selected(Some(selector), &Object { value, source: String::new(), namespace: None })
+}
+
+pub(crate) fn convert(
+    choices: &Choices,
+    mut source: Object,
+    mut all: Vec<Object>,
+) -> Result<Conversion, String> {
+    all.iter_mut().chain([&mut source]).for_each(|object| yaml::drop_nulls(&mut object.value));
+    let how = Convert { choices: choices.clone(), is_adoption: true, ..Convert::default() };
+    let Singleton { mut draft, cluster, service, mut objects } =
+        super::singleton(&how, &choices.patch()?, &mut source, &all)?;
+    // A headless leader Service is created again with an IP, so that clients reach the gate.
+    let (headless, with_ip): (Vec<_>, Vec<_>) = service.into_iter().partition(services::is_headless);
+    objects.extend(with_ip);
+    let changed = services::lead_to_leader(&mut draft, text(&cluster, "/metadata/name"), &source, &objects);
+    let mut services = Vec::from_iter(
+        changed.into_iter().map(|it| [it.old.value, it.new.into_iter().next().unwrap_or_default()]),
+    );
+    for old in headless {
+        let name = old.name().unwrap_or_default();
+        draft.notes.push(format!("the headless Service {name} gets an IP, and its pods lose their DNS names: clients must use {name} itself"));
+        services.push([old.value, Value::Null]);
+    }
+    let claims = std::mem::take(&mut draft.claims);
+    let converted = draft.finish(String::new(), true);
+    Ok(Conversion { cluster, claims, services, notes: converted.notes, problems: converted.problems })
+}

@@ -1,0 +1,87 @@
+//! A directory that keeps changing is copied in passes, runs in the cluster, and is given back.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::*;
+use crate::{Adoption, Store};
+
+fn adoption<'a>(keyspace: &InMemory, root: &'a Path, scratch: &'a Path) -> Adoption<'a, InMemory> {
+    let mut store = Store::new(keyspace.clone(), "job");
+    store.owner = Some("mark".to_owned());
+    Adoption { store, root, ignore: Ignore::default(), scratch }
+}
+
+fn directories(top: &Path) -> [PathBuf; 3] {
+    ["old", "scratch", "new"]
+        .map(|name| top.join(name))
+        .map(|path| fs::create_dir(&path).map(|()| path).unwrap())
+}
+
+#[tokio::test]
+async fn the_program_starts_on_exactly_the_last_pass_and_the_old_directory_gets_its_later_changes() {
+    for seed in 0..std::env::var("SEEDS").map_or(4, |count| count.parse().unwrap()) {
+        let (mut rng, keyspace, top) =
+            (StdRng::seed_from_u64(seed), InMemory::default(), tempfile::tempdir().unwrap());
+        let [old, scratch, new] = directories(top.path());
+        fs::write(old.join("ballast"), random_bytes(&mut rng, 2 << 20)).unwrap();
+        let files = candidate(&new, &keyspace);
+        for pass in 0..4 {
+            let is_done = Arc::new(AtomicBool::new(false));
+            let (root, flag) = (old.clone(), Arc::clone(&is_done));
+            let program = std::thread::spawn(move || {
+                let mut rng = StdRng::seed_from_u64(seed * 10 + pass);
+                for count in 0..40 {
+                    if count < 10 || !flag.load(Ordering::Relaxed) {
+                        drop(change(&root, &mut rng));
+                    }
+                }
+            });
+            adoption(&keyspace, &old, &scratch).copy(false).await.unwrap();
+            is_done.store(true, Ordering::Relaxed);
+            program.join().unwrap();
+            follow(&files).await;
+        }
+        assert!(tokio::time::timeout(Duration::from_millis(50), lead(&files)).await.is_err(), "seed {seed}");
+
+        // Neither its size nor its time shows this change.
+        let ballast = File::options().write(true).open(old.join("ballast")).unwrap();
+        let time = ballast.metadata().unwrap().modified().unwrap();
+        ballast.write_all_at(b"late", 700_000).and_then(|()| ballast.set_modified(time)).unwrap();
+        let last = adoption(&keyspace, &old, &scratch).copy(true).await.unwrap();
+        assert!((1..2 << 20).contains(&last.changed_bytes), "seed {seed}: {last:?}");
+        let mut replicator = lead(&files).await;
+        assert!(state(&new) == state(&old), "seed {seed}");
+
+        (0..20).for_each(|_| drop(change(&new, &mut rng)));
+        replicator.store_changes(false).await.unwrap();
+        // A repeated last pass must not bring the outdated files back.
+        assert_eq!(adoption(&keyspace, &old, &scratch).copy(true).await.unwrap().revision, 0);
+        if seed % 2 == 1 {
+            fs::remove_file(scratch.join("index")).unwrap();
+        }
+        assert!(adoption(&keyspace, &old, &scratch).give_back(|_| {}).await.unwrap().revision > 0);
+        assert!(state(&old) == state(&new) && !old.join(".outrigger").exists(), "seed {seed}");
+        assert!(adoption(&keyspace, &old, &scratch).copy(true).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_rough_copy_is_never_given_back_or_finished_afterwards() {
+    let (keyspace, top) = (InMemory::default(), tempfile::tempdir().unwrap());
+    let [old, scratch, _] = directories(top.path());
+    fs::write(old.join("a"), "early").unwrap();
+    adoption(&keyspace, &old, &scratch).copy(false).await.unwrap();
+    fs::write(old.join("a"), "late").unwrap();
+    let held = File::open(old.join("a")).unwrap();
+    held.lock().unwrap();
+    assert!(adoption(&keyspace, &old, &scratch).copy(true).await.is_err());
+    drop(held);
+    for _ in 0..2 {
+        assert_eq!(adoption(&keyspace, &old, &scratch).give_back(|_| {}).await.unwrap().revision, 0);
+    }
+    assert_eq!(fs::read_to_string(old.join("a")).unwrap(), "late");
+    assert!(
+        adoption(&keyspace, &old, &scratch).copy(true).await.unwrap_err().to_string().contains("going back")
+    );
+}
