@@ -42,6 +42,8 @@ pub(super) const REVISION: Kind = kind("apps", "ControllerRevision");
 pub(super) const SERVICE: Kind = kind("", "Service");
 pub(super) const STATEFUL_SET: Kind = kind("apps", "StatefulSet");
 
+const VOLSYNC: Kind = Kind { version: "v1alpha1", ..kind("volsync.backube", "ReplicationSource") };
+
 /// The kinds that can select the pods, mount their PVC, or have a name that the cluster needs.
 const NEIGHBORS: [Kind; 14] = [
     CLAIM,
@@ -100,11 +102,16 @@ impl Namespace<'_> {
     pub(super) async fn objects(&self) -> Result<Vec<Object>, PluginError> {
         let mut all =
             futures::future::try_join_all(NEIGHBORS.map(|kind| self.list(kind, ""))).await?.concat();
-        let groups =
-            Discovery::new(self.client.clone()).filter(&POLICIES.map(|(group, _)| group)).run().await;
+        let groups = Discovery::new(self.client.clone())
+            .filter(&[&POLICIES.map(|(group, _)| group)[..], &[VOLSYNC.group]].concat())
+            .run()
+            .await;
         for group in
             groups.map_err(api_error(|| "finding the kinds of network policies".to_owned()))?.groups()
         {
+            if group.name() == VOLSYNC.group {
+                all.extend(self.list(VOLSYNC, "").await?);
+            }
             for (resource, can) in group.recommended_resources() {
                 let is_policy = |(group, kind): &(&str, Option<&str>)| {
                     *group == resource.group && kind.is_none_or(|it| it == resource.kind)

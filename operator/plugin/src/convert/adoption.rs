@@ -47,11 +47,7 @@ pub(crate) fn convert(
     let mut services = Vec::from_iter(
         changed.into_iter().map(|it| [it.old.value, it.new.into_iter().next().unwrap_or_default()]),
     );
-    for old in headless {
-        let name = old.name().unwrap_or_default();
-        draft.notes.push(format!("the headless Service {name} gets an IP, and its pods lose their DNS names: clients must use {name} itself"));
-        services.push([old.value, Value::Null]);
-    }
+    services.extend(headless.into_iter().map(|old| [old.value, Value::Null]));
     let claims = std::mem::take(&mut draft.claims);
     let converted = draft.finish(String::new(), true);
     Ok(Conversion { cluster, claims, services, notes: converted.notes, problems: converted.problems })

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::release::Replacement;
 use super::workload::{is_selected, own_metadata};
-use super::{Draft, items, text};
+use super::{Draft, items, text, title};
 use crate::check::input::Object;
 
 /// A Service's fields that the API server fills in, or that the leader Service has.
@@ -18,10 +18,21 @@ const ADDRESSES: [&str; 2] = ["externalIPs", "loadBalancerIP"];
 
 /// Removes the workload's main Service from `objects`, and makes it the leader Service.
 pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>) -> Option<Object> {
+    objects
+        .iter()
+        .filter(|it| is_service_of(it, source))
+        .for_each(|it| check_users(draft, it, source, objects));
     let usable = objects.iter().enumerate().filter(|(_, object)| {
         is_service_of(object, source) && !items(&object.value, "/spec/ports").is_empty()
     });
-    let Some((index, _)) = usable.min_by_key(|(_, it)| (is_headless(it), it.name() != source.name())) else {
+    let rank = |service: &Object| {
+        let has_tcp = items(&service.value, "/spec/ports")
+            .iter()
+            .any(|port| ["", "TCP"].contains(&text(port, "/protocol")));
+        let is_exposed = !["", "ClusterIP"].contains(&text(&service.value, "/spec/type"));
+        (is_headless(service), service.name() != source.name(), !has_tcp, is_exposed)
+    };
+    let Some((index, _)) = usable.min_by_key(|(_, it)| rank(it)) else {
         let containers = items(&source.value, "/spec/template/spec/containers");
         // A worker has no clients.
         if containers.iter().any(|container| !items(container, "/ports").is_empty()) {
@@ -31,6 +42,10 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
         return None;
     };
     let mut service = objects.remove(index);
+    if is_headless(&service) {
+        let name = service.name().unwrap_or_default();
+        draft.notes.push(format!("the headless Service {name} gets an IP, and its pod loses its DNS name: clients must use {name} itself"));
+    }
     // To Kubernetes, a target port of 0 means that there is none.
     let ports = service.value.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
     for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
@@ -43,6 +58,27 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
              externalTrafficPolicy: Local".to_owned());
     }
     Some(service)
+}
+
+/// A Service will lead only to the new program, whose pods have other names.
+fn check_users(draft: &mut Draft, service: &Object, source: &Object, objects: &[Object]) {
+    let name = service.name().unwrap_or_default();
+    let is_workload = |it: &&Object| matches!(it.kind(), Some("Deployment" | "StatefulSet" | "DaemonSet"));
+    for other in objects.iter().filter(is_workload).filter(|other| is_service_of(service, other)) {
+        draft.problems.push(format!(
+            "the Service {name} also selects the pods of the {}, which would lose their clients: give it a selector for one workload",
+            title(other)
+        ));
+    }
+    let pod = format!("{}-0.{name}", source.name().unwrap_or_default());
+    let users =
+        objects.iter().filter(|it| is_workload(it) || matches!(it.kind(), Some("ConfigMap" | "CronJob")));
+    for user in users.filter(|it| is_headless(service) && it.value.to_string().contains(&pod)) {
+        draft.tasks.push(format!(
+            "the {} has the address {pod}, which will not exist: write the name of the leader Service",
+            title(user)
+        ));
+    }
 }
 
 /// Names the other Services, for a user who edits them.
@@ -71,7 +107,16 @@ pub(super) fn lead_to_leader(
         }
         // The cluster's NetworkPolicy closes the program's own port if the leader Service has a route to it.
         for port in new.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
-            let Some(route) = routes.iter().find(|route| is_target(route, port)) else { continue };
+            let Some(route) = routes.iter().find(|route| is_target(route, port)) else {
+                if !routes.is_empty() && !is_headless(old) && ["", "TCP"].contains(&text(port, "/protocol")) {
+                    draft.notes.push(format!(
+                        "the port {} of the Service {name} has no gate, so its clients fail during a handover: add it to \
+                         spec.leaderService.ports with --spec-file",
+                        port.get("port").unwrap_or(&Value::Null)
+                    ));
+                }
+                continue;
+            };
             if route.gate.is_some() && is_headless(old) {
                 draft.notes.push(format!(
                     "the headless Service {name} leads to the program's port {}, which is closed: send its clients to the leader Service",

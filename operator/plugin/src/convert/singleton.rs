@@ -29,8 +29,16 @@ pub(super) fn add(
     if let Some(Value::Object(target)) = target {
         target.insert("command".to_owned(), command);
     }
-    for other in containers.iter().map(|other| text(other, "/name")).filter(|other| *other != name) {
-        draft.notes.push(format!("the container {other} runs in the standby too"));
+    for other in containers.iter().filter(|other| text(other, "/name") != name) {
+        let has_probe = ["livenessProbe", "readinessProbe", "startupProbe"]
+            .iter()
+            .any(|probe| other.get(probe).is_some());
+        let more = if has_probe {
+            ", so its probes must pass without the program: change or remove those that request its pages"
+        } else {
+            ""
+        };
+        draft.notes.push(format!("the container {} runs in the standby too{more}", text(other, "/name")));
     }
     let pins = ["/spec/template/spec/nodeName", "/spec/template/spec/nodeSelector/kubernetes.io~1hostname"];
     if let Some(node) = pins.into_iter().map(|pin| text(&source.value, pin)).find(|node| !node.is_empty()) {

@@ -60,13 +60,13 @@ pub(super) fn keep(
     }
     if size.is_none() && sum > MAX_BYTES {
         draft.problems.push(format!(
-            "the volumes {all} are larger than 25Gi together: pass --size with what the files may take"
+            "the volumes {all} are larger than 25Gi together: pass --size with what the files may take, or make one ReadWriteMany"
         ));
     }
     let class = storage_class.as_deref().or(classes.first().copied().flatten());
     storage.extend(class.map(|class| ("storageClassName".to_owned(), json!(class))));
     draft.spec.extend((!storage.is_empty()).then(|| ("storage".to_owned(), Value::Object(storage))));
-    size.or((sum > 0).then_some(sum))
+    size.or((sum > 0).then_some(sum.min(MAX_BYTES)))
 }
 
 fn template<'a>(workload: &'a Value, volume: &str) -> Option<&'a Value> {
@@ -146,9 +146,9 @@ fn check_old_claim(draft: &mut Draft, how: &Convert, source: &Object, others: &[
     }
 }
 
-/// Whether a pod template anywhere in an object has the PVC.
+/// Whether a pod template anywhere in an object has the PVC, or it is the source of a backup by VolSync.
 pub(crate) fn mounts(value: &Value, claim: &str) -> bool {
     let inner = value.as_object().into_iter().flat_map(Map::values).chain(items(value, ""));
-    text(value, "/persistentVolumeClaim/claimName") == claim
+    ["/persistentVolumeClaim/claimName", "/sourcePVC"].iter().any(|field| text(value, field) == claim)
         || inner.into_iter().any(|inner| mounts(inner, claim))
 }

@@ -88,8 +88,11 @@ pub(super) fn choose<'a>(
     container: &Value,
     others: &[Object],
 ) -> Result<Vec<&'a str>, String> {
-    let mut chosen =
-        Vec::from_iter(persistent(workload).into_iter().filter(|volume| writes(container, volume)));
+    let is_written = |volume: &&str| {
+        writes(container, volume)
+            && pod_volume(workload, volume).pointer("/persistentVolumeClaim/readOnly") != Some(&json!(true))
+    };
+    let mut chosen = Vec::from_iter(persistent(workload).into_iter().filter(is_written));
     if how.no_files {
         return Ok(Vec::new());
     }
@@ -147,6 +150,14 @@ pub(super) fn store(draft: &mut Draft, container: &Value, volumes: &[&str]) -> b
     let Some(template) = draft.spec.get_mut("template").filter(|_| !rest.is_empty()) else {
         return mounts(container, first).count() > 1;
     };
+    let mut annotations =
+        template.pointer("/metadata/annotations").and_then(Value::as_object).into_iter().flat_map(Map::keys);
+    if let Some(key) = annotations.find(|key| key.starts_with("backup.velero.io/backup-volumes")) {
+        draft.problems.push(format!(
+            "the annotation {key} names single volumes, but {} become one: remove it, and use spec.backup",
+            volumes.join(" and ")
+        ));
+    }
     for list in ["/spec/initContainers", "/spec/containers"] {
         for mount in items_mut(template, list).flat_map(|container| items_mut(container, "/volumeMounts")) {
             let field = if text(mount, "/subPathExpr").is_empty() { "subPath" } else { "subPathExpr" };

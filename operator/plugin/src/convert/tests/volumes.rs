@@ -186,3 +186,36 @@ fn what_cannot_be_stored_or_would_lose_the_old_files_is_refused_by_name() {
         format!("{WIKI}---\n{{kind: Pod, metadata: {{name: wiki-1, ownerReferences: [{{}}]}}, spec: {pod}}}");
     assert_eq!(run(&own, "").unwrap().problems, [""; 0]);
 }
+
+#[test]
+fn other_users_of_the_pvc_and_of_the_services_lose_nothing_silently() {
+    let with = |more: &str| format!("{WIKI}---\n{more}");
+    is_refused(
+        &with("{kind: ReplicationSource, metadata: {name: b}, spec: {sourcePVC: wiki}}"),
+        "",
+        "ReplicationSource b",
+    );
+    let worker =
+        "{kind: DaemonSet, metadata: {name: w}, spec: {template: {metadata: {labels: {app: wiki}}}}}";
+    is_refused(&with(worker), "", "also selects the pods of the DaemonSet w");
+    let client = with("{kind: ConfigMap, metadata: {name: c}, data: {host: wiki-0.wiki.shop}}");
+    is_refused(
+        &client.replace("spec: {selector", "spec: {clusterIP: None, selector"),
+        "--release -n shop",
+        "the address wiki-0.wiki",
+    );
+
+    let two = with(
+        "{kind: PersistentVolumeClaim, metadata: {name: m}, spec: {resources: {requests: {storage: 1Gi}}}}",
+    )
+    .replace(MOUNT, &format!("{MOUNT}, {{name: m, mountPath: /m}}"))
+    .replace("volumes: [", "volumes: [{name: m, persistentVolumeClaim: {claimName: m}}, ");
+    is_refused(
+        &two.replace("claimName: m", "claimName: m, readOnly: true"),
+        "",
+        "two nodes cannot mount the PVC m",
+    );
+    let annotated = two
+        .replace("metadata: {labels", "metadata: {annotations: {backup.velero.io/backup-volumes: m}, labels");
+    is_refused(&annotated, "", "m and data become one");
+}

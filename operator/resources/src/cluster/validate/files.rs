@@ -76,7 +76,7 @@ fn directory(template: &Value, container: &Value, files: &FilesSpec) -> Result<S
     {
         let name = other.get("name").unwrap_or(&Value::Null);
         return Err(format!(
-            "is writable in the container {name}, which also runs in standbys: set readOnly on that mount"
+            "is writable in the container {name}, which also runs in standbys: set readOnly on that mount, or remove the container"
         ));
     }
     let mounts = Vec::from_iter(list(container, "volumeMounts").filter(is_named));
