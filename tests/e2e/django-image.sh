@@ -17,7 +17,7 @@ if [[ ! -f $archive || -n $(find "$project" tests/e2e/django-image.sh -newer "$a
   cp "$(command -v busybox)" "$root/bin"
   for applet in $(busybox --list); do [[ -e $root/bin/$applet ]] || ln -s busybox "$root/bin/$applet"; done
   cp --dereference "$conda"/{python,redis-server,redis-cli} "$root/opt/bin"
-  tar c -C "$conda/../lib" --exclude={locale,'*.a',idlelib,ensurepip,pip,setuptools,gis,admin} python3.12 | tar x -C "$root/opt/lib"
+  tar c -C "$conda/../lib" --exclude={'*.po','*.a',idlelib,ensurepip,pip,setuptools,gis,admin} python3.12 | tar x -C "$root/opt/lib"
   cp "$project" "$root/app"
   # As in most images, the running process is not the entrypoint.
   printf '#!/bin/sh\ncd /data && exec "$@"\n' >"$root/entrypoint.sh"

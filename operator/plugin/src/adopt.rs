@@ -24,7 +24,7 @@ use serde_json::Value;
 use self::namespace::{Kind, Namespace};
 use self::plan::Plan;
 use self::record::{Record, Stage};
-use super::convert::{Choices, adoption, items, text, write_yaml};
+use super::convert::{Choices, adoption, text, write_yaml};
 use super::errors::PluginError;
 use super::recover::confirm;
 use super::rollout::say;
@@ -157,8 +157,7 @@ impl Run<'_> {
         let (mut source, objects) = (self.live_workload().await?, self.namespace.objects().await?);
         let pod = plan::running_pod(self.workload, &source, &objects).map_err(refusal)?.clone();
         let digest = changes::digest(&source);
-        let container = adoption::container(&how.choices, &source).map_err(refusal)?.clone();
-        if items(&container, "/command").is_empty() && how.choices.command.is_empty() {
+        for container in adoption::without_command(&how.choices, &source).map_err(refusal)? {
             let words = entrypoint::find(self, &source, &pod, &container).await?;
             plan::set_command(&mut source, text(&container, "/name"), &words);
         }

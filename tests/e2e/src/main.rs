@@ -126,7 +126,7 @@ impl World {
     /// # Errors
     /// It failed; the text carries its standard error.
     async fn plugin(&self, kubectl: &Kubectl, args: &[&str]) -> Result<String> {
-        let all = [args, &["--namespace", kubectl.namespace()]].concat();
+        let all = [&["--namespace", kubectl.namespace()], args].concat();
         let said = tell(&self.plugin.display().to_string(), &all, None).await?;
         ensure!(said.ok, "kubectl outrigger {}: {}", args.join(" "), said.err.trim());
         Ok(said.out)

@@ -39,7 +39,7 @@ pub(super) async fn find(
     helper::remove(run).await?;
     found.map_err(|error| {
         refusal(format!(
-            "the entrypoint of {image} is unknown ({}): add it after --, followed by the image's CMD unless the container has `args`; \
+            "the entrypoint of {image} is unknown ({}): set it as the container's `command`, or for the program after --, followed by the image's CMD unless the container has `args`; \
              `docker inspect --format '{{{{.Config.Entrypoint}}}} {{{{.Config.Cmd}}}}' {image}` shows them",
             error_chain(&error)
         ))

@@ -89,8 +89,12 @@ fn manager(object: &Value) -> Option<String> {
 
 /// Gives a container the command that the runtime has made of its image and its `args`. `words` include those.
 pub(super) fn set_command(source: &mut Value, container: &str, words: &[String]) {
-    let all = source.pointer_mut("/spec/template/spec/containers").and_then(Value::as_array_mut);
-    let Some(container) = all.into_iter().flatten().find(|it| text(it, "/name") == container) else { return };
+    let pod = source.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut).into_iter().flatten();
+    let mut all = pod
+        .filter(|(list, _)| ["containers", "initContainers"].contains(&list.as_str()))
+        .filter_map(|(_, it)| it.as_array_mut())
+        .flatten();
+    let Some(container) = all.find(|it| text(it, "/name") == container) else { return };
     let args = items(container, "/args").to_vec();
     // The kubelet expands `$$` and `$(NAME)` in a command, but not in an image's entrypoint.
     let own = Vec::from_iter(

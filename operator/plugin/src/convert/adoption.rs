@@ -17,12 +17,19 @@ pub(crate) struct Conversion {
     pub(crate) problems: Vec<String>,
 }
 
-/// The container that becomes the singleton.
-pub(crate) fn container<'a>(choices: &Choices, workload: &'a Value) -> Result<&'a Value, String> {
+/// The containers that will run under the wrapper, and whose command only their image knows.
+pub(crate) fn without_command(choices: &Choices, workload: &Value) -> Result<Vec<Value>, String> {
     let (all, persistent) =
         (items(workload, "/spec/template/spec/containers"), volumes::persistent(workload));
-    singleton::choose_container(all, choices.container.as_deref(), &persistent)
-        .map(|(_, container)| container)
+    let (_, program) = singleton::choose_container(all, choices.container.as_deref(), &persistent)?;
+    let lacks_files = |it: &&Value| {
+        !items(it, "/volumeMounts").iter().any(|mount| persistent.contains(&text(mount, "/name")))
+    };
+    let finite = items(workload, "/spec/template/spec/initContainers")
+        .iter()
+        .filter(|it| text(it, "/restartPolicy") != "Always");
+    let wrapped = finite.skip_while(lacks_files).chain(choices.command.is_empty().then_some(program));
+    Ok(wrapped.filter(|it| items(it, "/command").is_empty()).cloned().collect())
 }
 
 /// Whether a label selector matches a pod.

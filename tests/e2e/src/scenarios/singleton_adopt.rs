@@ -103,7 +103,7 @@ async fn migrate(world: &World, cluster: &Subject, django: &Django) -> Result<()
     let is_migrated =
         async || world.plugin(kubectl, &[&["exec", "notes", "--"], &IS_MIGRATED[..]].concat()).await;
     let roll_out = async |script: &str| {
-        let patch = json!([{"op": "replace", "path": "/spec/template/spec/initContainers/0/command/2", "value": script}]);
+        let patch = json!([{"op": "replace", "path": "/spec/template/spec/initContainers/0/args/2", "value": script}]);
         kubectl.run(&["patch", "raftcluster/notes", "--type=json", "-p", &patch.to_string()]).await?;
         world.plugin(kubectl, &["rollout", "status", "notes"]).await
     };

@@ -17,13 +17,12 @@ spec:
   template:
     metadata: {labels: {app: notes}}
     spec:
-      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {runAsNonRoot: true, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
       initContainers:
         - name: migrate
           image: localhost/outrigger-test/django:1
           # The schema is one migration behind.
-          command: [sh, -c, "test -e db.sqlite3 || { python -m django_notes migrate sessions && python -m django_notes migrate auth 0011; }"]
-          workingDir: /data
+          args: [sh, -c, "test -e db.sqlite3 || { python -m django_notes migrate sessions && python -m django_notes migrate auth 0011; }"]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /data}]
       containers:

@@ -12,7 +12,7 @@ spec:
   template:
     metadata: {labels: {app: cache}}
     spec:
-      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {runAsNonRoot: true, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: redis
           image: localhost/outrigger-test/django:1
