@@ -105,8 +105,8 @@ fn refusal(text: impl Into<String>) -> PluginError {
 }
 
 pub(super) async fn adopt(client: &Client, namespace: &str, how: &Adopt) -> Result<(), PluginError> {
-    let patience = if how.timeout.is_zero() { Duration::MAX } else { how.timeout };
-    let run = Run { namespace: Namespace { client, name: namespace, patience }, workload: &how.workload };
+    let timeout = if how.timeout.is_zero() { Duration::MAX } else { how.timeout };
+    let run = Run { namespace: Namespace { client, name: namespace, timeout }, workload: &how.workload };
     tokio::select! {
         done = run.execute(how) => done,
         _ = tokio::signal::ctrl_c() => Err(refusal(

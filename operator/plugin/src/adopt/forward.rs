@@ -98,7 +98,7 @@ async fn copy_roughly(run: &Run<'_>, record: &Record) -> Result<(), PluginError>
             return Ok(());
         }
         previous = changed_bytes;
-        let patience = run.namespace.patience.saturating_add(transfer_time(bytes));
+        let timeout = run.namespace.timeout.saturating_add(transfer_time(bytes));
         let is_loaded = async || {
             let cluster = record.needed_cluster(run).await?;
             let loaded = cluster.pointer("/status/singleton/files/revision").and_then(Value::as_i64);
@@ -111,7 +111,7 @@ async fn copy_roughly(run: &Run<'_>, record: &Record) -> Result<(), PluginError>
                 Poll::Waiting(trouble("the new pod has not got the files", &cluster))
             })
         };
-        Namespace { patience, ..run.namespace }.until(is_loaded).await?;
+        Namespace { timeout, ..run.namespace }.until(is_loaded).await?;
     }
 }
 
@@ -182,7 +182,7 @@ async fn await_program(run: &Run<'_>, record: &Record) -> Result<(), PluginError
             Poll::Waiting(trouble("the program is not ready", &cluster))
         })
     };
-    Namespace { patience: run.namespace.patience.saturating_add(STEADY), ..run.namespace }
+    Namespace { timeout: run.namespace.timeout.saturating_add(STEADY), ..run.namespace }
         .until(is_steady)
         .await
 }

@@ -80,7 +80,7 @@ pub(super) struct Namespace<'a> {
     pub(super) client: &'a Client,
     pub(super) name: &'a str,
     /// How long to wait for one thing.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 impl Namespace<'_> {
@@ -204,8 +204,8 @@ impl Namespace<'_> {
         loop {
             match poll().await? {
                 Poll::Done(found) => return Ok(found),
-                Poll::Waiting(why) if begun.elapsed() > self.patience => {
-                    return Err(refusal(format!("after {} s (--timeout), {why}", self.patience.as_secs())));
+                Poll::Waiting(why) if begun.elapsed() > self.timeout => {
+                    return Err(refusal(format!("after {} s (--timeout), {why}", self.timeout.as_secs())));
                 }
                 Poll::Waiting(_) => sleep(POLL_INTERVAL).await,
             }

@@ -106,7 +106,7 @@ impl Record {
     pub(super) async fn needed_cluster(&self, run: &Run<'_>) -> Result<Value, PluginError> {
         self.live_cluster(run).await?.ok_or_else(|| {
             refusal(format!(
-                "the RaftCluster {} has been deleted, so the PVC {} may be outdated: see \"Go back by hand\" in docs/guides/adopt.md",
+                "the RaftCluster {} has been deleted, so the PVC {} may be outdated: see \"Go back manually\" in docs/guides/adopt.md",
                 self.cluster, self.claim
             ))
         })

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::sleep;
@@ -15,22 +16,37 @@ use crate::kubectl::Kubectl;
 use crate::{Outcome, World, seen};
 
 const KILLS: u32 = 20;
+/// After this many in a row, a run may finish.
+const KILLS_IN_A_ROW: u32 = 3;
+/// The lines that begin the steps, each with about the step's time in milliseconds. The switch is listed three times, because it is short.
+const FORWARD: [(&str, u64); 7] = [
+    ("The plan", 300),
+    ("Waiting for the pods", 3000),
+    ("Copying", 5000),
+    SWITCH,
+    SWITCH,
+    SWITCH,
+    ("Compared", 2000),
+];
+const SWITCH: (&str, u64) = ("Stopping", 1800);
+const BACK: [(&str, u64); 1] = [("deployment/notes runs the program again", 7000)];
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
     let seed = std::env::var("SEED").map_or(Ok(1), |seed| seed.parse())?;
     let (django, mut rng) = (Django::start(kubectl, 8).await?, StdRng::seed_from_u64(seed));
-    let (mut kills, mut undoes) = (0, false);
+    let (mut kills, mut in_a_row, mut undoes) = (0, 0, false);
     loop {
-        // Most of the time goes into waiting for pods, so a moment is chosen after the line that begins a step.
-        let lines = rng.random_range(if undoes { 1..=2 } else { 1..=7 });
-        let moment = (kills < KILLS).then(|| (lines, Duration::from_millis(rng.random_range(0..1500))));
+        let (start, length) =
+            *(if undoes { &BACK[..] } else { &FORWARD }).choose(&mut rng).context("no step")?;
+        let moment = (kills < KILLS && in_a_row < KILLS_IN_A_ROW)
+            .then(|| (start, Duration::from_millis(rng.random_range(0..length))));
         if let Some(line) =
             attempt(world, kubectl, undoes, moment).await.with_context(|| format!("SEED={seed}"))?
         {
-            kills += 1;
-            seen(&format!("kill {kills}, after {line:?}"));
-            undoes |= rng.random_bool(0.1);
+            (kills, in_a_row) = (kills + 1, in_a_row + 1);
+            seen(&format!("kill {kills}, {:?} after {line:?}", moment.unwrap_or_default().1));
+            undoes |= rng.random_bool(0.2);
             continue;
         }
         let acknowledged = django.check().await.with_context(|| format!("SEED={seed}"))?;
@@ -45,26 +61,23 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
             kubectl.run(&["delete", "pvc", "--selector=outrigger.dev/cluster=notes"]).await?;
             kubectl.run(&["rollout", "status", "deployment/notes"]).await?;
         }
-        undoes = !undoes;
+        (in_a_row, undoes) = (0, !undoes);
     }
 }
 
-/// Kills the command some time after it has printed a number of lines, and returns the last of them. `None` if it has succeeded first.
+/// Kills the command some time after a line that begins with a text, and returns that line. `None` if it has succeeded first.
 async fn attempt(
     world: &World,
     kubectl: &Kubectl,
     undoes: bool,
-    moment: Option<(u32, Duration)>,
+    moment: Option<(&str, Duration)>,
 ) -> Result<Option<String>> {
     let mut command = adopt(world, kubectl, &["deployment/notes"]);
     let mut child =
         command.args(undoes.then_some("--undo")).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut output = BufReader::new(child.stdout.take().context("no output")?).lines();
-    let mut count = 0;
     while let Some(line) = output.next_line().await? {
-        // The plan is printed at once.
-        count += u32::from(!line.starts_with(' ') && !line.starts_with("Note"));
-        if let Some((_, delay)) = moment.filter(|(lines, _)| *lines == count) {
+        if let Some((_, delay)) = moment.filter(|(start, _)| line.starts_with(start)) {
             sleep(delay).await;
             if child.try_wait()?.is_none() {
                 return child.kill().await.map(|()| Some(line)).context("killing it");
