@@ -54,6 +54,9 @@ pub(super) struct Adopt {
     /// Print the plan and the RaftCluster, and change neither the workload nor its Services.
     #[arg(long, conflicts_with = "undo")]
     dry_run: bool,
+    /// After an adoption, print the RaftCluster and the workload's other Services, to keep in place of its manifests.
+    #[arg(long, conflicts_with_all = ["undo", "dry_run"])]
+    manifests: bool,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -100,6 +103,10 @@ struct Run<'a> {
     workload: &'a Workload,
 }
 
+fn print_yaml(object: &Value) {
+    format!("---\n{}", write_yaml(object)).lines().for_each(say);
+}
+
 fn refusal(text: impl Into<String>) -> PluginError {
     PluginError::NotAdopted(text.into())
 }
@@ -119,16 +126,22 @@ impl Run<'_> {
     async fn execute(&self, how: &Adopt) -> Result<(), PluginError> {
         let workload = self.workload;
         let Some(record) = Record::read(self).await? else {
-            if how.undo {
-                self.live_workload().await?;
-                return Err(refusal(format!("{workload} is not adopted, so there is nothing to undo")));
+            if how.undo || how.manifests {
+                return Err(refusal(format!(
+                    "the namespace {} has no adopted {workload}, so there is nothing to undo or print. If it was deleted, see \"Go back \
+                     manually\" in docs/guides/adopt.md",
+                    self.namespace.name
+                )));
             }
             return self.begin(how).await;
         };
+        if how.manifests {
+            return self.print_manifests(&record).await;
+        }
         let cluster = &record.cluster;
         if how.undo {
             say(&format!(
-                "{workload} runs the program again, with its current files, and the RaftCluster {cluster} is deleted."
+                "The plan: give {workload} the current files, start it, and delete the RaftCluster {cluster}."
             ));
             self.ask(how, cluster).await?;
             return back::go(self, record).await;
@@ -162,10 +175,16 @@ impl Run<'_> {
             plan::set_command(&mut source, text(&container, "/name"), &words);
         }
         let plan = Plan::new(&how.choices, self.workload, (source, &pod), objects).map_err(refusal)?;
+        let class = text(&plan.cluster, "/spec/storage/storageClassName");
+        if !class.is_empty() && !self.namespace.may_have_class(class).await {
+            return Err(refusal(format!(
+                "there is no StorageClass {class}: pass one of `kubectl get storageclass` as --storage-class"
+            )));
+        }
         self.namespace.try_create(namespace::CLUSTER, &plan.cluster).await?;
         plan.describe(self.workload).lines().for_each(say);
         if how.dry_run {
-            format!("---\n{}", write_yaml(&plan.cluster)).lines().for_each(say);
+            print_yaml(&plan.cluster);
             return Ok(());
         }
         self.ask(how, &plan.record.cluster).await?;
@@ -175,6 +194,28 @@ impl Run<'_> {
             forward::go(self, record).await
         };
         self.or_back(done.await).await
+    }
+
+    async fn print_manifests(&self, record: &Record) -> Result<(), PluginError> {
+        if record.stage != Stage::Adopted {
+            return Err(refusal(format!(
+                "the adoption of {} is unfinished: run the command without --manifests",
+                self.workload
+            )));
+        }
+        let mut objects = vec![record.needed_cluster(self).await?];
+        for service in record.services.iter().filter(|service| !service.is_main) {
+            objects.extend(self.namespace.get(namespace::SERVICE, service.name()).await?);
+        }
+        for mut object in objects.iter().map(changes::manifest) {
+            for pointer in
+                [&changes::annotation(changes::LAST_APPLIED), "/spec/clusterIP", "/spec/clusterIPs"]
+            {
+                changes::set(&mut object, pointer, Value::Null);
+            }
+            print_yaml(&object);
+        }
+        Ok(())
     }
 
     async fn ask(&self, how: &Adopt, cluster: &str) -> Result<(), PluginError> {

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use outrigger_settings::files::{PRINT_COMMAND_VARIABLE, Pass};
+use outrigger_settings::files::{PRINT_COMMAND_VARIABLE, Pass, STOP_POD};
 use outrigger_transfer::{self as transfer, TransferError};
 
 use crate::args::adopt::{AdoptArgs, AdoptVerb};
@@ -38,7 +38,9 @@ async fn execute(verb: AdoptVerb) -> Result<(), CliError> {
     let pass: Pass = match verb {
         AdoptVerb::Connect => return Ok(transfer::connect().await.map_err(TransferError::Tunnel)?),
         AdoptVerb::Copy { of, last } => adoption(&of)?.copy(last).await,
-        AdoptVerb::GiveBack(of) => adoption(&of)?.give_back(note).await,
+        AdoptVerb::GiveBack(of) => {
+            adoption(&of)?.give_back(|pod| drop(writeln!(io::stderr(), "{STOP_POD}{pod}")), note).await
+        }
     }
     .map_err(TransferError::Files)?;
     writeln!(io::stderr(), "{}", serde_json::json!(pass)).map_err(CliError::Output)

@@ -12,6 +12,9 @@ pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
 /// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.
 pub const PRINT_COMMAND_VARIABLE: &str = "OUTRIGGER_PRINT_COMMAND";
 
+/// Begins a line with which a step of `kubectl outrigger adopt` asks for a pod to be deleted, so that its program stops as usual.
+pub const STOP_POD: &str = "stop the pod ";
+
 /// What one step of `kubectl outrigger adopt` has transferred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -61,23 +61,28 @@ pub(super) async fn go(run: &Run<'_>, mut record: Record) -> Result<(), PluginEr
     namespace.until(async || serves(run, &record).await).await?;
     say(&format!("{workload} runs the program"));
     if !is_unused {
-        say(&format!("The members' volumes are kept. Delete them with `kubectl delete pvc -l {members}`."));
+        say(&format!(
+            "The members' volumes are kept. Delete them with `kubectl delete pvc -n {} -l {members}`.",
+            namespace.name
+        ));
     }
     Ok(())
 }
 
 async fn restore(run: &Run<'_>, service: &Switch) -> Result<(), PluginError> {
     let namespace = &run.namespace;
-    // A Service's IP cannot be changed.
+    // A Service cannot become headless again.
     let has_other_ip = |live: &Value| text(live, "/spec/clusterIP") != text(&service.old, "/spec/clusterIP");
-    if let Some(live) =
-        namespace.get(SERVICE, service.name()).await?.filter(|live| service.is_main && has_other_ip(live))
+    if let Some(live) = namespace
+        .get(SERVICE, service.name())
+        .await?
+        .filter(|live| service.is_recreated() && has_other_ip(live))
     {
         namespace.remove(SERVICE, &live).await?;
     }
     let restored = namespace.edit(SERVICE, service.name(), |it| changes::restore(it, service)).await?;
-    if restored.is_none() && service.is_main {
-        namespace.create(SERVICE, &changes::recreated(&service.old)).await?;
+    if restored.is_none() && (service.is_main || service.is_recreated()) {
+        namespace.create(SERVICE, &changes::manifest(&service.old)).await?;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use crate::convert::{items, text};
 
 /// A scheduling gate. With it, scaling the old workload up or applying its manifest again starts no program on the outdated files.
 pub(super) const GATE: &str = "outrigger.dev/replaced-by-raftcluster";
+pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const GATES: &str = "/spec/template/spec/schedulingGates";
 
 /// Sets the field at a JSON pointer whose parent exists. A null removes it.
@@ -123,10 +124,12 @@ pub(super) fn switch(service: &mut Value, Switch { new, is_main, .. }: &Switch, 
         return;
     }
     for field in ["selector", "ports"] {
-        set(service, &format!("/spec/{field}"), json!(new.as_ref().and_then(|spec| spec.get(field))));
+        set(service, &format!("/spec/{field}"), json!(new.get(field)));
     }
     if *is_main {
         set(service, "/metadata/ownerReferences", json!([owner(cluster, true)]));
+        // `kubectl apply --prune` would delete it once it is no longer among the manifests.
+        set(service, &annotation(LAST_APPLIED), Value::Null);
     }
 }
 
@@ -137,18 +140,28 @@ pub(super) fn disown(service: &mut Value, switch: &Switch) {
 
 /// Undoes [`narrow`] and [`switch`], and what the operator has added to the spec.
 pub(super) fn restore(service: &mut Value, switch: &Switch) {
-    copy(service, switch, if switch.is_main { &["/spec"] } else { &["/spec/selector", "/spec/ports"] });
+    // Its addresses may have changed, if somebody has deleted it meanwhile.
+    let all = [
+        "/spec/selector",
+        "/spec/ports",
+        "/spec/type",
+        "/spec/externalTrafficPolicy",
+        "/spec/publishNotReadyAddresses",
+    ];
+    copy(service, switch, if switch.is_main { &all } else { &["/spec/selector", "/spec/ports"] });
 }
 
 fn copy(service: &mut Value, Switch { old, .. }: &Switch, pointers: &[&str]) {
     pointers.iter().for_each(|pointer| set(service, pointer, json!(old.pointer(pointer))));
 }
 
-/// A Service as it can be created again.
-pub(super) fn recreated(old: &Value) -> Value {
-    let mut service = old.clone();
-    for pointer in ["/metadata/uid", "/metadata/resourceVersion", "/metadata/creationTimestamp", "/status"] {
-        set(&mut service, pointer, Value::Null);
+/// An object as a manifest, from which it can be created again.
+pub(super) fn manifest(object: &Value) -> Value {
+    let mut manifest = object.clone();
+    for field in ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields", "finalizers"]
+    {
+        set(&mut manifest, &format!("/metadata/{field}"), Value::Null);
     }
-    service
+    set(&mut manifest, "/status", Value::Null);
+    manifest
 }

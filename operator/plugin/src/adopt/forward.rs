@@ -2,10 +2,12 @@
 //!
 //! Two programs never run at once: the new one waits for the last pass of the copy, and that waits until no pod has the old volume.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use outrigger_resources::cluster::build::ADOPTING_ANNOTATION;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Api;
+use kube::api::LogParams;
+use outrigger_resources::cluster::build::{ADOPTING_ANNOTATION, CLUSTER_LABEL};
 use outrigger_settings::files::Pass;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -22,8 +24,8 @@ use crate::rollout::say;
 const SMALL_BYTES: u64 = 8 << 20;
 /// A program without a readiness probe counts as ready until it crashes, so it must stay ready for this long.
 const STEADY: Duration = Duration::from_secs(10);
-/// A program that has been started this often is given up before the timeout.
-const MAX_RUNS: usize = 4;
+/// A program that has exited this often is given up before the timeout.
+const MAX_CRASHES: i64 = 3;
 
 /// Keeps clients away from the new pods, and creates the cluster.
 pub(super) async fn prepare(run: &Run<'_>, record: &Record, cluster: &Value) -> Result<(), PluginError> {
@@ -66,9 +68,9 @@ pub(super) async fn go(run: &Run<'_>, mut record: Record) -> Result<(), PluginEr
     helper::remove(run).await?;
     say(&format!("raftcluster.outrigger.dev/{name} has adopted {workload}"));
     say(&format!(
-        "In your manifests, replace the workload and its main Service by `kubectl get raftcluster {name} -o yaml`. Delete {workload} and the \
-         PVC {} once you no longer need --undo.",
-        record.claim
+        "`kubectl outrigger adopt {workload} -n {} --manifests` prints what replaces it in your manifests. Delete it and the PVC {} once \
+         you no longer need --undo.",
+        namespace.name, record.claim
     ));
     Ok(())
 }
@@ -120,16 +122,16 @@ async fn stop(run: &Run<'_>, record: &Record) -> Result<(), PluginError> {
     let (Run { namespace, workload }, cluster) = (run, record.needed_cluster(run).await?);
     namespace.change(workload.kind, &workload.name, |it| changes::stop(it, record)).await?;
     for service in &record.services {
-        if service.new.is_some() {
-            namespace.edit(SERVICE, service.name(), |it| changes::switch(it, service, &cluster)).await?;
-        } else {
+        if service.is_recreated() {
             namespace.remove(SERVICE, &service.old).await?;
-            // The operator watches no Services, so this makes it create the new one at once.
-            namespace
-                .edit(CLUSTER, &record.cluster, |it| {
-                    changes::set(it, &changes::annotation(ADOPTING_ANNOTATION), Value::Null)
-                })
-                .await?;
+        }
+        let switched =
+            namespace.edit(SERVICE, service.name(), |it| changes::switch(it, service, &cluster)).await?;
+        if switched.is_none() && service.is_recreated() {
+            let mut new = changes::manifest(&service.old);
+            changes::set(&mut new, "/spec", service.new.clone());
+            changes::switch(&mut new, service, &cluster);
+            namespace.create(SERVICE, &new).await?;
         }
     }
     namespace.until(async || is_stopped(run, record).await).await
@@ -161,19 +163,19 @@ async fn is_stopped(run: &Run<'_>, record: &Record) -> Result<Poll<()>, PluginEr
 }
 
 async fn await_program(run: &Run<'_>, record: &Record) -> Result<(), PluginError> {
-    let (mut runs, mut ready) = (BTreeSet::new(), None);
+    let ((earlier_crashes, _), mut ready) = (crashes(run, record).await?, None);
     let is_steady = async || {
         let cluster = record.needed_cluster(run).await?;
-        let token = cluster.pointer("/status/singleton/token").and_then(Value::as_i64);
-        runs.extend(token);
-        if runs.len() >= MAX_RUNS {
-            let log = last_log(run, record, &cluster).await;
-            return Err(refusal(format!("{}{log}", trouble("the program keeps exiting", &cluster))));
+        let (count, pod) = crashes(run, record).await?;
+        if count - earlier_crashes >= MAX_CRASHES {
+            return Err(refusal(format!("the program keeps exiting{}", last_log(run, record, &pod).await)));
         }
+        let this_run =
+            cluster.pointer("/status/singleton/token").and_then(Value::as_i64).map(|token| (token, count));
         let is_ready = text(&cluster, "/status/singleton/state") == "Ready";
         ready = ready
-            .filter(|(earlier, _)| *earlier == token)
-            .or(Some((token, Instant::now())))
+            .filter(|(earlier, _)| *earlier == this_run)
+            .or(Some((this_run, Instant::now())))
             .filter(|_| is_ready);
         let is_done = ready.is_some_and(|(_, since)| since.elapsed() >= STEADY);
         Ok(if is_done {
@@ -187,20 +189,31 @@ async fn await_program(run: &Run<'_>, record: &Record) -> Result<(), PluginError
         .await
 }
 
+/// How often the program's containers have restarted, and the pod with the most. The cluster's status can miss a short run.
+async fn crashes(run: &Run<'_>, record: &Record) -> Result<(i64, String), PluginError> {
+    let pods = run.namespace.list(POD, &format!("{CLUSTER_LABEL}={}", record.cluster)).await?;
+    let restarts = |pod: &Value| {
+        let program =
+            items(pod, "/status/containerStatuses").iter().find(|it| text(it, "/name") == record.container);
+        program.and_then(|it| it.get("restartCount")?.as_i64()).unwrap_or(0)
+    };
+    let most = pods.iter().max_by_key(|pod| restarts(pod)).map_or("", |pod| text(pod, "/metadata/name"));
+    Ok((pods.iter().map(restarts).sum(), most.to_owned()))
+}
+
 /// Going back deletes the pods, and their logs with them.
-async fn last_log(run: &Run<'_>, record: &Record, cluster: &Value) -> String {
-    let pods = kube::Api::<k8s_openapi::api::core::v1::Pod>::namespaced(
-        run.namespace.client.clone(),
-        run.namespace.name,
-    );
-    let how = kube::api::LogParams {
+async fn last_log(run: &Run<'_>, record: &Record, pod: &str) -> String {
+    let pods = Api::<Pod>::namespaced(run.namespace.client.clone(), run.namespace.name);
+    let how = LogParams {
         container: Some(record.container.clone()),
         tail_lines: Some(20),
         previous: true,
-        ..Default::default()
+        ..LogParams::default()
     };
-    let log = pods.logs(text(cluster, "/status/singleton/pod"), &how).await;
-    log.map(|log| format!(". Its log ends with:\n{}", log.trim_end())).unwrap_or_default()
+    pods.logs(pod, &how)
+        .await
+        .map(|log| format!(". Its log ends with:\n{}", log.trim_end()))
+        .unwrap_or_default()
 }
 
 /// Adds what the status says, because going back deletes that.

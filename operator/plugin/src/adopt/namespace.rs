@@ -124,6 +124,15 @@ impl Namespace<'_> {
         Ok(all.into_iter().map(object).collect())
     }
 
+    /// False only if the API server says so. Few users may read StorageClasses.
+    pub(super) async fn may_have_class(&self, name: &str) -> bool {
+        let api = Api::<DynamicObject>::all_with(
+            self.client.clone(),
+            &kind("storage.k8s.io", "StorageClass").resource(),
+        );
+        !matches!(api.get_opt(name).await, Ok(None))
+    }
+
     pub(super) async fn create(&self, kind: Kind, object: &Value) -> Result<Value, PluginError> {
         self.post(kind, object, false).await
     }

@@ -129,11 +129,20 @@ impl Plan {
         let (claim, sub_path) = directory(&cluster, &container, &claims, &objects)
             .map_err(|problem| problems.push(problem))
             .unwrap_or_default();
+        if objects.iter().any(|it| it.kind() == Some("RaftCluster") && it.name() == Some(&name)) {
+            return Err(format!(
+                "the RaftCluster {name} exists already: if {workload} is another program, pass --name"
+            ));
+        }
         problems.extend(objects.iter().filter_map(|other| obstacle(other, &name)));
         let main = text(&cluster, "/spec/leaderService/name");
         let switch = |[mut old, new]: [Value; 2]| {
             changes::set(&mut old, "/metadata/managedFields", Value::Null);
-            Switch { is_main: text(&old, "/metadata/name") == main, new: new.get("spec").cloned(), old }
+            Switch {
+                is_main: text(&old, "/metadata/name") == main,
+                new: new.get("spec").cloned().unwrap_or_default(),
+                old,
+            }
         };
         let services = Vec::from_iter(services.into_iter().map(switch));
         problems.extend(services.iter().filter_map(|service| service_problem(service, pod, &objects)));
@@ -230,17 +239,14 @@ fn directory(
 /// Going back deletes the cluster, and volumes that it has not used. So it must not begin with anybody else's.
 fn obstacle(other: &Object, cluster: &str) -> Option<String> {
     let label = other.value.pointer("/metadata/labels").and_then(|labels| labels.get(CLUSTER_LABEL));
-    match other.kind() {
-        Some("RaftCluster") if other.name() == Some(cluster) => {
-            Some(format!("the RaftCluster {cluster} exists already: pass another --name"))
-        }
-        Some("PersistentVolumeClaim") if label.is_some_and(|label| label == cluster) => Some(format!(
-            "the {} is of an earlier RaftCluster {cluster}: pass another --name, or run `kubectl delete pvc -l {CLUSTER_LABEL}={cluster}` if \
-             its data is not needed",
+    let namespace = other.namespace.as_deref().unwrap_or_default();
+    (other.kind() == Some("PersistentVolumeClaim") && label.is_some_and(|label| label == cluster)).then(|| {
+        format!(
+            "the {} is of a deleted RaftCluster {cluster}: pass another --name, or run `kubectl delete pvc -n {namespace} -l \
+             {CLUSTER_LABEL}={cluster}` if its data is not needed",
             title(other)
-        )),
-        Some(_) | None => None,
-    }
+        )
+    })
 }
 
 fn service_problem(service: &Switch, own: &Value, objects: &[Object]) -> Option<String> {

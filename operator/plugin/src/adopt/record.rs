@@ -56,13 +56,18 @@ pub(super) struct Record {
 pub(super) struct Switch {
     /// The whole object, as it was.
     pub(super) old: Value,
-    /// The spec that leads to the new program. Without one, the operator creates the Service again.
-    pub(super) new: Option<Value>,
+    /// The spec that leads to the new program.
+    pub(super) new: Value,
     /// It becomes the leader Service.
     pub(super) is_main: bool,
 }
 
 impl Switch {
+    /// It is headless, and gets an IP. That takes a new object.
+    pub(super) fn is_recreated(&self) -> bool {
+        self.old.pointer("/spec/clusterIP") != self.new.get("clusterIP")
+    }
+
     pub(super) fn name(&self) -> &str {
         text(&self.old, "/metadata/name")
     }

@@ -102,7 +102,7 @@ fn what_would_undo_the_adoption_or_lose_something_is_refused() {
         ),
         (
             with("{kind: PersistentVolumeClaim, metadata: {name: p, labels: {outrigger.dev/cluster: wiki}}}"),
-            "of an earlier RaftCluster",
+            "of a deleted RaftCluster",
         ),
     ] {
         let said = plan(&live).unwrap_err();

@@ -7,10 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::AttachParams;
 use outrigger_resources::cluster::build::{ARBITER_LABEL, CLUSTER_LABEL, SIDECAR};
-use outrigger_settings::files::Pass;
+use outrigger_settings::files::{Pass, STOP_POD};
 use outrigger_text::{Progress, error_chain};
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 
 use super::namespace::{POD, Poll};
 use super::record::Record;
@@ -29,7 +31,7 @@ pub(super) async fn run(run: &Run<'_>, record: &Record, step: &[&str]) -> Result
     let mut attempt = 0;
     loop {
         let cluster = record.needed_cluster(run).await?;
-        let member = run.namespace.until(async || member(run, &record.cluster, attempt).await).await?;
+        let member = run.namespace.until(async || member(run, &cluster, attempt).await).await?;
         helper::ensure(run, record, text(sidecar(&member, "/spec/initContainers"), "/image")).await?;
         let owner = text(&cluster, "/status/singleton/filesOwner");
         let mut command = Vec::from_iter(
@@ -42,7 +44,7 @@ pub(super) async fn run(run: &Run<'_>, record: &Record, step: &[&str]) -> Result
                 .map(|it| format!("--ignore={}", text(it, ""))),
         );
         attempt += 1;
-        match carry(run, text(&member, "/metadata/name"), command).await {
+        match carry(run, record, text(&member, "/metadata/name"), command).await {
             Err(error) if attempt < ATTEMPTS => {
                 say(&format!("Trying again, because {}", error_chain(&error)))
             }
@@ -52,9 +54,14 @@ pub(super) async fn run(run: &Run<'_>, record: &Record, step: &[&str]) -> Result
 }
 
 /// A pod whose member is ready. Each attempt takes another one.
-async fn member(run: &Run<'_>, cluster: &str, attempt: usize) -> Result<Poll<Value>, PluginError> {
+async fn member(run: &Run<'_>, cluster: &Value, attempt: usize) -> Result<Poll<Value>, PluginError> {
+    let (cluster, active) = (text(cluster, "/metadata/name"), text(cluster, "/status/singleton/pod"));
     let mut pods = run.namespace.list(POD, &format!("{CLUSTER_LABEL}={cluster},!{ARBITER_LABEL}")).await?;
     pods.retain(|pod| sidecar(pod, "/status/initContainerStatuses").get("ready") == Some(&Value::Bool(true)));
+    // Going back deletes the program's pod.
+    pods.sort_by_key(|pod| {
+        (pod.pointer("/metadata/deletionTimestamp").is_some(), text(pod, "/metadata/name") == active)
+    });
     let waiting =
         || Poll::Waiting(format!("no member is ready: `kubectl outrigger status {cluster}` says why"));
     Ok(pods.into_iter().cycle().nth(attempt).map_or_else(waiting, Poll::Done))
@@ -64,7 +71,12 @@ fn sidecar<'a>(pod: &'a Value, list: &str) -> &'a Value {
     items(pod, list).iter().find(|it| text(it, "/name") == SIDECAR).unwrap_or(&Value::Null)
 }
 
-async fn carry(run: &Run<'_>, member: &str, command: Vec<String>) -> Result<Pass, PluginError> {
+async fn carry(
+    run: &Run<'_>,
+    record: &Record,
+    member: &str,
+    command: Vec<String>,
+) -> Result<Pass, PluginError> {
     let (pods, own) =
         (Api::<Pod>::namespaced(run.namespace.client.clone(), run.namespace.name), run.workload.own_name());
     let exec = async |pod: &str, container: &str, command: Vec<String>| {
@@ -78,9 +90,9 @@ async fn carry(run: &Run<'_>, member: &str, command: Vec<String>) -> Result<Pass
         Ok::<_, PluginError>((process, input, output, errors))
     };
     let connect = [PROGRAM, "adopt-hook", "connect"].map(str::to_owned).into();
-    let ((near, to_helper, from_helper, mut report), (far, to_member, from_member, mut complaint)) =
+    let ((near, to_helper, from_helper, report), (far, to_member, from_member, mut complaint)) =
         tokio::try_join!(exec(&own, helper::CONTAINER, command), exec(member, SIDECAR, connect))?;
-    let (progress, mut said, mut refused) = (Progress::start("Transferring"), String::new(), String::new());
+    let (progress, mut refused) = (Progress::start("Transferring"), String::new());
     let forward = async {
         let (..) = tokio::join!(
             pump(from_helper, to_member, &progress),
@@ -91,17 +103,34 @@ async fn carry(run: &Run<'_>, member: &str, command: Vec<String>) -> Result<Pass
     };
     // The helper's standard error ends when it does.
     let read = tokio::select! {
-        read = report.read_to_string(&mut said) => read,
+        read = follow(run, report, &record.cluster) => read,
         never = forward => never,
     };
     near.abort();
     far.abort();
-    read.map_err(|source| PluginError::Broken { pod: own.clone(), source })?;
-    let last = said.lines().last().unwrap_or("the connection has ended early");
-    serde_json::from_str(last).map_err(|_| {
-        let words = [last, refused.trim()].map(|it| it.strip_prefix("outrigger: ").unwrap_or(it));
-        refusal(format!("in the pod {own}, {}", words.join(if refused.is_empty() { "" } else { "; " })))
+    let last = read?;
+    serde_json::from_str(&last).map_err(|_| {
+        let words = [last.as_str(), refused.trim()].map(|it| it.strip_prefix("outrigger: ").unwrap_or(it));
+        let said = words.join(if refused.is_empty() { "" } else { "; " });
+        refusal(format!("in the pod {own}, {}", said.replace("(--quota-bytes)", "with --size")))
     })
+}
+
+/// Does what the helper asks for, and returns its last line.
+async fn follow(run: &Run<'_>, report: impl AsyncRead + Unpin, cluster: &str) -> Result<String, PluginError> {
+    let (mut lines, mut last) = (BufReader::new(report).lines(), "the connection has ended early".to_owned());
+    while let Ok(Some(line)) = lines.next_line().await {
+        let Some(name) = line.strip_prefix(STOP_POD) else {
+            last = line;
+            continue;
+        };
+        say(&format!("Stopping the program in the pod {name}"));
+        let members = run.namespace.list(POD, &format!("{CLUSTER_LABEL}={cluster}")).await?;
+        if let Some(pod) = members.iter().find(|pod| text(pod, "/metadata/name") == name) {
+            run.namespace.delete(POD, pod).await?;
+        }
+    }
+    Ok(last)
 }
 
 /// Ends the other side's input when this one's output ends, or either breaks. The helper then says what is missing.

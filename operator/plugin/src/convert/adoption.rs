@@ -47,14 +47,28 @@ pub(crate) fn convert(
     let how = Convert { choices: choices.clone(), is_adoption: true, ..Convert::default() };
     let Singleton { mut draft, cluster, service, mut objects } =
         super::singleton(&how, &choices.patch()?, &mut source, &all)?;
-    // A headless leader Service is created again with an IP, so that clients reach the gate.
-    let (headless, with_ip): (Vec<_>, Vec<_>) = service.into_iter().partition(services::is_headless);
-    objects.extend(with_ip);
-    let changed = services::lead_to_leader(&mut draft, text(&cluster, "/metadata/name"), &source, &objects);
-    let mut services = Vec::from_iter(
-        changed.into_iter().map(|it| [it.old.value, it.new.into_iter().next().unwrap_or_default()]),
-    );
-    services.extend(headless.into_iter().map(|old| [old.value, Value::Null]));
+    objects.extend(service.clone());
+    // The program's own port is closed, and only a Service with an IP can lead clients to the gate.
+    let mut with_ips = objects.clone();
+    for service in with_ips
+        .iter_mut()
+        .filter(|it| services::is_headless(it) && !items(&it.value, "/spec/ports").is_empty())
+    {
+        let spec = service.value.get_mut("spec").and_then(Value::as_object_mut);
+        spec.into_iter().for_each(|spec| spec.retain(|field, _| !field.starts_with("clusterIP")));
+    }
+    let mut services = Vec::new();
+    for changed in services::lead_to_leader(&mut draft, text(&cluster, "/metadata/name"), &source, &with_ips)
+    {
+        let is_same = |it: &&Object| it.kind() == Some("Service") && it.name() == changed.old.name();
+        let Some((old, new)) = objects.iter().find(is_same).zip(changed.new.into_iter().next()) else {
+            continue;
+        };
+        if old.value != changed.old.value && service.as_ref().is_none_or(|main| main.name() != old.name()) {
+            draft.notes.push(services::new_ip_note(old));
+        }
+        services.push([old.value.clone(), new]);
+    }
     let claims = std::mem::take(&mut draft.claims);
     let converted = draft.finish(String::new(), true);
     Ok(Conversion { cluster, claims, services, notes: converted.notes, problems: converted.problems })

@@ -42,10 +42,7 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
         return None;
     };
     let mut service = objects.remove(index);
-    if is_headless(&service) {
-        let name = service.name().unwrap_or_default();
-        draft.notes.push(format!("the headless Service {name} gets an IP, and its pod loses its DNS name: clients must use {name} itself"));
-    }
+    draft.notes.extend(is_headless(&service).then(|| new_ip_note(&service)));
     // To Kubernetes, a target port of 0 means that there is none.
     let ports = service.value.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
     for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
@@ -58,6 +55,13 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
              externalTrafficPolicy: Local".to_owned());
     }
     Some(service)
+}
+
+pub(super) fn new_ip_note(headless: &Object) -> String {
+    let name = headless.name().unwrap_or_default();
+    format!(
+        "the headless Service {name} gets an IP, and its pod loses its DNS name: clients must use {name} itself"
+    )
 }
 
 /// A Service will lead only to the new program, whose pods have other names.
@@ -119,7 +123,7 @@ pub(super) fn lead_to_leader(
             };
             if route.gate.is_some() && is_headless(old) {
                 draft.notes.push(format!(
-                    "the headless Service {name} leads to the program's port {}, which is closed: send its clients to the leader Service",
+                    "the headless Service {name} leads to the program's port {}, which the cluster closes, so its clients will fail: send them to the leader Service",
                     route.program
                 ));
                 continue;

@@ -55,7 +55,7 @@ pub(super) fn fit(draft: &mut Draft, container: usize, volume: &str, files_bytes
     let changed = sizes.into_iter().filter(|(.., is_larger)| *is_larger);
     yaml::merge(&mut draft.spec, &changed.map(|(field, value, _)| (field.to_owned(), value)).collect());
     draft.notes.push(format!(
-        "the volume {volume} is stored in the cluster, which is sized for {} of files: each of the three members gets a volume of {}. Change that \
+        "the volume {volume} is stored in the cluster, which is sized for at least {} of files: each of the three members gets a volume of {}. Change that \
          with --size. The nodes need Linux 5.8 or later (docs/guides/singleton-files.md)",
         written(files),
         written(size)

@@ -171,7 +171,7 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
         "container logs",
         "subPath db",
         "no longer uses the PVC notes",
-        "sized for 1Gi",
+        "sized for at least 1Gi",
         "spec.sessionAffinity",
         "its own pod's IP",
         "PodDisruptionBudget own",
@@ -227,7 +227,13 @@ fn a_worker_needs_no_port_and_gets_no_advice_about_clients() {
     let converted = run(&worker, "--singleton").unwrap();
     has_notes(
         &converted,
-        &["delete the StatefulSet db", "db-ha", "waits for its files", "PVC data-db-0", "sized for 1Gi"],
+        &[
+            "delete the StatefulSet db",
+            "db-ha",
+            "waits for its files",
+            "PVC data-db-0",
+            "sized for at least 1Gi",
+        ],
     );
 }
 
@@ -250,7 +256,7 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
             "delete the StatefulSet db",
             "db-ha, because the StatefulSet db has",
             "PVC data-db-0: it starts without those files",
-            "sized for 1Gi",
+            "sized for at least 1Gi",
             "no Service",
             "persistentVolumeClaimRetentionPolicy",
         ],

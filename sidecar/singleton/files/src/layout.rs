@@ -6,7 +6,8 @@
 //! | Key under `outrigger.dev/files/ELECTION/` | Value |
 //! | --- | --- |
 //! | `head` | [`Head`], as JSON |
-//! | `import` | Empty. It exists, with a lease, while an import runs |
+//! | `hold` | No new run starts, because an adoption is being undone: the token of the last run, and the RaftCluster's mark |
+//! | `import` | Empty and with a lease, while an import runs. During an adoption it has none, and names the stage and the mark |
 //! | `owner` | On Kubernetes, the mark of the RaftCluster that has stored, imported or accepted the files |
 //! | `t` GENERATION FILE INDEX CUT | A [record](crate::record) with 128 KiB of a file. Index 0 has its entry too |
 //! | `t` GENERATION `~` CUT PART | A record with the small changes of a cut |
@@ -103,6 +104,12 @@ impl Keys {
     #[must_use]
     pub fn import(&self) -> String {
         format!("{}import", self.prefix)
+    }
+
+    /// The key that keeps new runs from starting, without fencing the current one.
+    #[must_use]
+    pub fn hold(&self) -> String {
+        format!("{}hold", self.prefix)
     }
 
     /// The key that says whose files these are.

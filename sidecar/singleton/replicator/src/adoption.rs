@@ -7,6 +7,7 @@
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter};
 use std::path::Path;
+use std::time::Duration;
 
 use outrigger_capture::{Capture, CaptureError, sqlite};
 use outrigger_files::{Condition, Fence, Head, Operation, Provenance, Superseded, Transaction, Tree, Writer};
@@ -15,14 +16,15 @@ use outrigger_proto::mvccpb::KeyValue;
 use outrigger_settings::files::{Ignore, Pass};
 
 use crate::candidate::{Files, Options};
-use crate::error::FilesError;
+use crate::error::{Failure, FilesError};
 use crate::follow::Follower;
 use crate::import::ATTEMPTS;
 use crate::keyspace::Keyspace;
-use crate::store::{Store, compare, give_up_after, put};
+use crate::store::{OnFailure, Store, compare, give_up_after, name_of, put};
 
 /// In the scratch directory: the hashes of what the last pass has stored.
 const INDEX: &str = "index";
+const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// How far an adoption is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,11 +103,11 @@ impl<K: Keyspace> Adoption<'_, K> {
     }
 
     /// Stops the program in the cluster for good, and brings the directory to its files. If it has never been allowed to run, the
-    /// directory stays as it is, and the result has no revision.
+    /// directory stays as it is, and the result has no revision. `stop` must make the candidate with this name stop its program.
     ///
     /// # Errors
     /// If the files cannot be read or written.
-    pub async fn give_back(mut self, log: fn(&str)) -> Result<Pass, FilesError> {
+    pub async fn give_back(mut self, stop: impl FnOnce(&str), log: fn(&str)) -> Result<Pass, FilesError> {
         let (stage, unchanged) = self.stage().await?;
         if matches!(stage, Stage::Copying | Stage::Abandoned) {
             return self.enter(Stage::Abandoned, unchanged).await.map(|_| Pass::default());
@@ -131,12 +133,48 @@ impl<K: Keyspace> Adoption<'_, K> {
             Follower { files: &files, store: &mut store, monitor: files.next_monitor()?, moment };
         // The program still serves, so a full disk or a slow download costs no downtime.
         let mirror = follower.catch_up(None, true, on_failure).await?;
+        if stage == Stage::Finished {
+            self.end_last_run(stop).await?;
+        }
         self.enter(Stage::Returning, unchanged).await?;
         follower.moment = follower.store.moment(0, on_failure).await?;
         let mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         let Head { count, bytes, .. } = *mirror.tree.head();
         files.directory.give_up()?;
         Ok(Pass { count, bytes, changed_bytes: 0, revision: follower.moment.revision })
+    }
+
+    /// A fence is a crash to the program, and many write their data only when they are stopped. So the current run ends by itself first.
+    async fn end_last_run(&mut self, stop: impl FnOnce(&str)) -> Result<(), FilesError> {
+        let (store, on_failure) = (&mut self.store, &mut give_up_after(ATTEMPTS));
+        let token = loop {
+            if let Some(token) = store.held_after(on_failure).await? {
+                break token;
+            }
+            let unchanged = store.check_candidates(on_failure).await?;
+            let token = store
+                .candidates(on_failure)
+                .await?
+                .kvs
+                .first()
+                .map(|it| (it.key.clone(), it.create_revision));
+            let leads = token
+                .as_ref()
+                .map(|(key, token)| Condition::Created(String::from_utf8_lossy(key).into_owned(), *token));
+            let value = format!("{} {}", token.map_or(0, |(_, token)| token), store.mark());
+            let (compare, success) =
+                (vec![compare(leads.unwrap_or(unchanged))], vec![put(store.keys.hold(), value.into(), 0)]);
+            let request = pb::TxnRequest { compare, success, failure: Vec::new() };
+            store.retry(async |keyspace| keyspace.txn(request.clone()).await, on_failure).await?;
+        };
+        let mut stop = Some(stop);
+        while let Some(leader) =
+            store.candidates(on_failure).await?.kvs.first().filter(|it| it.create_revision == token)
+        {
+            stop.take().into_iter().for_each(|stop| stop(&name_of(leader)));
+            tokio::time::sleep(STOP_POLL).await;
+        }
+        Ok(())
     }
 
     /// The stage, and the condition that it has not changed.
@@ -191,7 +229,21 @@ impl<K: Keyspace> Store<K> {
             Stage::Returning => "returning",
             Stage::Abandoned => "abandoned",
         };
-        format!("{word} {}", self.owner.as_deref().unwrap_or_default())
+        format!("{word} {}", self.mark())
+    }
+
+    fn mark(&self) -> &str {
+        self.owner.as_deref().unwrap_or_default()
+    }
+
+    /// The token of this RaftCluster's last run, if no other one may start.
+    pub(crate) async fn held_after(&mut self, on_failure: OnFailure<'_>) -> Result<Option<i64>, Failure> {
+        let hold = self.get(self.keys.hold(), on_failure).await?.unwrap_or_default();
+        let own = str::from_utf8(&hold.value)
+            .ok()
+            .and_then(|value| value.split_once(' '))
+            .filter(|(_, mark)| *mark == self.mark());
+        Ok(own.and_then(|(token, _)| token.parse().ok()))
     }
 
     /// Why the program does not start while this import's key exists.

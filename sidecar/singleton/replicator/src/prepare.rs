@@ -53,6 +53,11 @@ impl<K: Keyspace> Files<K> {
                 sleep(IMPORT_PAUSE).await;
                 continue;
             }
+            if store.held_after(&mut on_failure).await?.is_some() {
+                self.status.block("the program is stopped for `kubectl outrigger adopt --undo`: if that has ended, run it again");
+                sleep(IMPORT_PAUSE).await;
+                continue;
+            }
             if head
                 .as_ref()
                 .is_none_or(|head| Head::parse(&head.value).is_ok_and(|head| head.format != FORMAT))

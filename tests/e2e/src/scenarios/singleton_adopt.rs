@@ -118,7 +118,7 @@ async fn migrate(world: &World, cluster: &Subject, django: &Django) -> Result<()
     Ok(())
 }
 
-/// A StatefulSet with a headless Service and two subPaths.
+/// A StatefulSet with two headless Services and two subPaths.
 async fn redis(world: &World, kubectl: &Kubectl) -> Result<()> {
     let is_answer = async |command: &str, expected: &str| {
         wait::until_ok(command, CHANGE, async || {
@@ -144,8 +144,11 @@ async fn redis(world: &World, kubectl: &Kubectl) -> Result<()> {
     succeed(world, kubectl, &["sts/cache"]).await?;
     is_answer("set b 2", "OK").await?;
     let pod = active_pod(&cluster).await?;
-    kubectl.run(&["delete", "pod", &pod, "--force", "--grace-period=0"]).await?;
-    is_answer("set c 3", "OK").await?;
+    kubectl.run(&["delete", "pod", &pod]).await?;
+    is_answer("-h cache-pods set c 3", "OK").await?;
+    let manifests = world.plugin(kubectl, &["adopt", "sts/cache", "--manifests"]).await?;
+    ensure!(manifests.contains("name: cache-pods"), "{manifests}");
+    kubectl.apply(&manifests).await?;
     ensure!(active_pod(&cluster).await? != pod, "the standby has not taken over");
     succeed(world, kubectl, &["sts/cache", "--undo"]).await?;
     is_answer("mget a b c", "1\n2\n3").await?;
@@ -154,6 +157,6 @@ async fn redis(world: &World, kubectl: &Kubectl) -> Result<()> {
         .await?;
     ensure!(starts.trim() == "4", "the log in the second subPath has {starts} starts");
     ensure!(kubectl.run(&["get", "service", "cache", "-o", "jsonpath={.spec.clusterIP}"]).await? == "None");
-    seen("a StatefulSet of Redis keeps both of its subPaths through an adoption, a failover and --undo");
+    seen("a StatefulSet of Redis keeps both of its subPaths through an adoption, a handover and --undo");
     Ok(())
 }

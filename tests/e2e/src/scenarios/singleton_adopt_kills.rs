@@ -29,7 +29,7 @@ const FORWARD: [(&str, u64); 7] = [
     ("Compared", 2000),
 ];
 const SWITCH: (&str, u64) = ("Stopping", 1800);
-const BACK: [(&str, u64); 1] = [("deployment/notes runs the program again", 7000)];
+const BACK: [(&str, u64); 1] = [("The plan", 9000)];
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;

@@ -60,7 +60,7 @@ async fn the_program_starts_on_exactly_the_last_pass_and_the_old_directory_gets_
         if seed % 2 == 1 {
             fs::remove_file(scratch.join("index")).unwrap();
         }
-        assert!(adoption(&keyspace, &old, &scratch).give_back(|_| {}).await.unwrap().revision > 0);
+        assert!(adoption(&keyspace, &old, &scratch).give_back(|_| {}, |_| {}).await.unwrap().revision > 0);
         assert!(state(&old) == state(&new) && !old.join(".outrigger").exists(), "seed {seed}");
         assert!(adoption(&keyspace, &old, &scratch).copy(true).await.is_err());
     }
@@ -78,7 +78,7 @@ async fn a_rough_copy_is_never_given_back_or_finished_afterwards() {
     assert!(adoption(&keyspace, &old, &scratch).copy(true).await.is_err());
     drop(held);
     for _ in 0..2 {
-        assert_eq!(adoption(&keyspace, &old, &scratch).give_back(|_| {}).await.unwrap().revision, 0);
+        assert_eq!(adoption(&keyspace, &old, &scratch).give_back(|_| {}, |_| {}).await.unwrap().revision, 0);
     }
     assert_eq!(fs::read_to_string(old.join("a")).unwrap(), "late");
     assert!(

@@ -3,6 +3,11 @@ kind: Service
 metadata: {name: cache}
 spec: {clusterIP: None, selector: {app: cache}, ports: [{name: redis, port: 6379}]}
 ---
+apiVersion: v1
+kind: Service
+metadata: {name: cache-pods}
+spec: {clusterIP: None, selector: {app: cache}, ports: [{name: redis, port: 6379}]}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: cache}
@@ -16,7 +21,8 @@ spec:
       containers:
         - name: redis
           image: localhost/outrigger-test/django:1
-          args: [redis-server, --appendonly, "yes", --appendfsync, always, --protected-mode, "no", --logfile, /data/logs/redis.log]
+          # It writes its keys only when it is stopped.
+          args: [redis-server, --save, "3600 1", --protected-mode, "no", --logfile, /data/logs/redis.log]
           ports: [{name: redis, containerPort: 6379}]
           readinessProbe: {tcpSocket: {port: redis}, periodSeconds: 1}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
