@@ -204,16 +204,18 @@ async fn crashes(run: &Run<'_>, record: &Record) -> Result<(i64, String), Plugin
 /// Going back deletes the pods, and their logs with them.
 async fn last_log(run: &Run<'_>, record: &Record, pod: &str) -> String {
     let pods = Api::<Pod>::namespaced(run.namespace.client.clone(), run.namespace.name);
-    let how = LogParams {
-        container: Some(record.container.clone()),
-        tail_lines: Some(20),
-        previous: true,
-        ..LogParams::default()
-    };
-    pods.logs(pod, &how)
-        .await
-        .map(|log| format!(". Its log ends with:\n{}", log.trim_end()))
-        .unwrap_or_default()
+    let mut logs = String::new();
+    // The kubelet keeps one ended container. Which of the two that is depends on the moment.
+    for previous in [true, false] {
+        let how = LogParams {
+            container: Some(record.container.clone()),
+            tail_lines: Some(10),
+            previous,
+            ..LogParams::default()
+        };
+        logs.extend(pods.logs(pod, &how).await.ok().filter(|log| !log.starts_with("unable to retrieve")));
+    }
+    format!(". Its log ends with:\n{}", logs.trim_end())
 }
 
 /// Adds what the status says, because going back deletes that.
