@@ -6,6 +6,7 @@
 mod back;
 mod changes;
 mod entrypoint;
+mod fields;
 mod forward;
 mod helper;
 mod namespace;
@@ -26,7 +27,7 @@ use self::plan::Plan;
 use self::record::{Record, Stage};
 use super::convert::{Choices, adoption, text, write_yaml};
 use super::errors::PluginError;
-use super::recover::confirm;
+use super::question;
 use super::rollout::say;
 use super::shared_args::duration;
 
@@ -208,10 +209,9 @@ impl Run<'_> {
             objects.extend(self.namespace.get(namespace::SERVICE, service.name()).await?);
         }
         for mut object in objects.iter().map(changes::manifest) {
-            for pointer in
-                [&changes::annotation(changes::LAST_APPLIED), "/spec/clusterIP", "/spec/clusterIPs"]
+            for pointer in [&fields::annotation(changes::LAST_APPLIED), "/spec/clusterIP", "/spec/clusterIPs"]
             {
-                changes::set(&mut object, pointer, Value::Null);
+                fields::set(&mut object, pointer, Value::Null);
             }
             print_yaml(&object);
         }
@@ -219,7 +219,7 @@ impl Run<'_> {
     }
 
     async fn ask(&self, how: &Adopt, cluster: &str) -> Result<(), PluginError> {
-        let is_confirmed = how.yes || confirm(cluster).await.is_ok();
+        let is_confirmed = how.yes || question::is_confirmed(cluster).await;
         is_confirmed
             .then_some(())
             .ok_or_else(|| refusal(format!("nothing was changed: type {cluster}, or pass --yes")))

@@ -42,7 +42,8 @@ pub(super) struct Check {
 }
 
 /// Prints the result for each RaftCluster. `namespace` is that of objects that name none.
-pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
+/// `warn` finds a further warning about one.
+pub(super) fn check(how: &Check, namespace: Option<&str>, warn: fn(&Value) -> Option<String>) -> ExitCode {
     // A closed pipe must not change the exit code.
     let print = |text: &str| output::line(&mut io::stdout(), &printable(text)).ok();
     let report =
@@ -59,7 +60,7 @@ pub(super) fn check(how: &Check, namespace: Option<&str>) -> ExitCode {
     for (index, object) in objects.iter().enumerate().filter(|(_, object)| object.is_cluster()) {
         let subject = format!("{}: {KIND} {}", object.source, object.name().unwrap_or("without a name"));
         let builtin::Findings { errors, warnings } = builtin::check(&object.value);
-        for warning in warnings.into_iter().chain(super::convert::check_disk_limit(&object.value)) {
+        for warning in warnings.into_iter().chain(warn(&object.value)) {
             report(&format!("{subject}: warning: {warning}"));
         }
         let mut problems = if errors.is_empty() { problems(object, &objects) } else { errors };

@@ -20,6 +20,7 @@ mod kubeconfig;
 mod migrate;
 mod operator;
 mod program;
+mod question;
 mod quorum;
 mod recover;
 mod recover_refusal;

@@ -9,7 +9,7 @@ mod request;
 mod source;
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
@@ -189,12 +189,8 @@ fn terminating(claims: &[PersistentVolumeClaim], lost: &[String]) -> Vec<String>
     names.filter(|claim| !lost.iter().any(|pod| claim.ends_with(&format!("-{pod}")))).collect()
 }
 
-pub(super) async fn confirm(name: &str) -> Result<(), Refusal> {
-    let mut out = io::stdout();
-    write!(out, "Type the name of the RaftCluster to continue: ").and_then(|()| out.flush()).ok();
-    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
-    let is_confirmed = matches!(answer, Ok(Some(Ok(line))) if line.trim() == name);
-    is_confirmed.then_some(()).ok_or(Refusal::NotConfirmed)
+async fn confirm(name: &str) -> Result<(), Refusal> {
+    super::question::is_confirmed(name).await.then_some(()).ok_or(Refusal::NotConfirmed)
 }
 
 async fn cancel(reader: &ClusterReader<'_>, cluster: &RaftCluster) -> Result<(), PluginError> {

@@ -30,7 +30,13 @@ pub async fn execute(args: Args) -> ExitCode {
         |text: &str| output::line(&mut io::stdout(), text).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     let verb = match args.action {
         Action::Cluster(verb) => verb,
-        Action::Check(how) => return super::check::check(&how, args.place.namespace.as_deref()),
+        Action::Check(how) => {
+            return super::check::check(
+                &how,
+                args.place.namespace.as_deref(),
+                super::convert::check_disk_limit,
+            );
+        }
         Action::Convert(how) => return super::convert::convert(&how, args.place.namespace.as_deref()),
         Action::Completion => return print(complete::SCRIPT),
         Action::Complete { words } => return print(&complete::respond(&words)),

@@ -6,6 +6,7 @@ use ring::digest::{SHA256, digest as sha};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::fields::{annotation, owner, set};
 use super::record::{Record, Switch};
 use crate::convert::{items, text};
 
@@ -13,31 +14,6 @@ use crate::convert::{items, text};
 pub(super) const GATE: &str = "outrigger.dev/replaced-by-raftcluster";
 pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const GATES: &str = "/spec/template/spec/schedulingGates";
-
-/// Sets the field at a JSON pointer whose parent exists. A null removes it.
-pub(super) fn set(object: &mut Value, pointer: &str, value: Value) {
-    let (parent, field) = pointer.rsplit_once('/').unwrap_or_default();
-    let (Some(Value::Object(fields)), field) = (object.pointer_mut(parent), field.replace("~1", "/")) else {
-        return;
-    };
-    if value.is_null() {
-        fields.remove(&field)
-    } else {
-        fields.insert(field, value)
-    };
-}
-
-/// The JSON pointer to an annotation.
-pub(super) fn annotation(key: &str) -> String {
-    format!("/metadata/annotations/{}", key.replace('/', "~1"))
-}
-
-/// A reference to an owner.
-pub(super) fn owner(object: &Value, is_controller: bool) -> Value {
-    let [version, kind, name, uid] =
-        ["/apiVersion", "/kind", "/metadata/name", "/metadata/uid"].map(|it| text(object, it));
-    json!({"apiVersion": version, "kind": kind, "name": name, "uid": uid, "controller": is_controller})
-}
 
 pub(super) fn is_owned_by(object: &Value, owner: &Value) -> bool {
     items(object, "/metadata/ownerReferences")

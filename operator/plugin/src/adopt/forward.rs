@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::namespace::{CLUSTER, Namespace, POD, Poll, REPLICA_SET, SERVICE};
 use super::record::{Record, Stage};
-use super::{Run, changes, helper, refusal, transfer};
+use super::{Run, changes, fields, helper, refusal, transfer};
 use crate::ask::transfer_time;
 use crate::convert::{items, mounts, text};
 use crate::errors::PluginError;
@@ -63,7 +63,7 @@ pub(super) async fn go(run: &Run<'_>, mut record: Record) -> Result<(), PluginEr
     }
     record.needed_cluster(run).await?;
     namespace
-        .edit(CLUSTER, &name, |it| changes::set(it, &changes::annotation(ADOPTING_ANNOTATION), Value::Null))
+        .edit(CLUSTER, &name, |it| fields::set(it, &fields::annotation(ADOPTING_ANNOTATION), Value::Null))
         .await?;
     helper::remove(run).await?;
     say(&format!("raftcluster.outrigger.dev/{name} has adopted {workload}"));
@@ -129,7 +129,7 @@ async fn stop(run: &Run<'_>, record: &Record) -> Result<(), PluginError> {
             namespace.edit(SERVICE, service.name(), |it| changes::switch(it, service, &cluster)).await?;
         if switched.is_none() && service.is_recreated() {
             let mut new = changes::manifest(&service.old);
-            changes::set(&mut new, "/spec", service.new.clone());
+            fields::set(&mut new, "/spec", service.new.clone());
             changes::switch(&mut new, service, &cluster);
             namespace.create(SERVICE, &new).await?;
         }

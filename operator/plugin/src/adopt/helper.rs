@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::namespace::{CONFIG_MAP, POD, Poll};
 use super::record::Record;
-use super::{Run, changes, refusal};
+use super::{Run, changes, fields, refusal};
 use crate::ask::PROGRAM;
 use crate::convert::{items, text};
 use crate::errors::PluginError;
@@ -41,7 +41,7 @@ pub(super) fn pod(run: &Run<'_>, source: &Value, program: &Value, node: &str, fi
         "terminationMessagePolicy": "FallbackToLogsOnError",
     });
     for (field, value) in fields.as_object().into_iter().flatten() {
-        changes::set(&mut container, &format!("/{field}"), value.clone());
+        fields::set(&mut container, &format!("/{field}"), value.clone());
     }
     let own = source.pointer("/spec/template/spec").and_then(Value::as_object).into_iter().flatten();
     let kept: Map<String, Value> = own
@@ -63,7 +63,7 @@ pub(super) fn pod(run: &Run<'_>, source: &Value, program: &Value, node: &str, fi
         // Otherwise the kubelet would change the mode of every file under the running program.
         ("securityContext/fsGroupChangePolicy", json!("OnRootMismatch")),
     ] {
-        changes::set(&mut pod, &format!("/spec/{field}"), value);
+        fields::set(&mut pod, &format!("/spec/{field}"), value);
     }
     pod
 }
@@ -80,8 +80,8 @@ pub(super) fn install(pod: &mut Value, image: &str, volumes: &[Value]) {
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "volumeMounts": [{"name": "scratch", "mountPath": SCRATCH}],
     });
-    changes::set(pod, "/spec/initContainers", json!([installer]));
-    changes::set(
+    fields::set(pod, "/spec/initContainers", json!([installer]));
+    fields::set(
         pod,
         "/spec/volumes",
         json!([&[json!({"name": "scratch", "emptyDir": {}})], volumes].concat()),
@@ -152,7 +152,7 @@ pub(super) async fn ensure(run: &Run<'_>, record: &Record, image: &str) -> Resul
         &[json!({"name": "files", "persistentVolumeClaim": {"claimName": record.claim}})],
     );
     // `kubectl drain` refuses a pod without a controller.
-    changes::set(&mut pod, "/metadata/ownerReferences", json!([changes::owner(&owner, true)]));
+    fields::set(&mut pod, "/metadata/ownerReferences", json!([fields::owner(&owner, true)]));
     start(run, &pod, &["Running"]).await.map(drop)
 }
 

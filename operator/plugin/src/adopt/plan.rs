@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::namespace::{self, DEPLOYMENT};
 use super::record::{Record, Switch};
-use super::{Workload, changes};
+use super::{Workload, changes, fields};
 use crate::check::input::Object;
 use crate::convert::adoption::{self, Conversion};
 use crate::convert::{Choices, items, text, title};
@@ -101,9 +101,9 @@ pub(super) fn set_command(source: &mut Value, container: &str, words: &[String])
         words.iter().take(words.len().saturating_sub(args.len())).map(|word| json!(word.replace('$', "$$"))),
     );
     if own.is_empty() {
-        changes::set(container, "/args", Value::Null);
+        fields::set(container, "/args", Value::Null);
     }
-    changes::set(container, "/command", json!(if own.is_empty() { args } else { own }));
+    fields::set(container, "/command", json!(if own.is_empty() { args } else { own }));
 }
 
 impl Plan {
@@ -137,7 +137,7 @@ impl Plan {
         problems.extend(objects.iter().filter_map(|other| obstacle(other, &name)));
         let main = text(&cluster, "/spec/leaderService/name");
         let switch = |[mut old, new]: [Value; 2]| {
-            changes::set(&mut old, "/metadata/managedFields", Value::Null);
+            fields::set(&mut old, "/metadata/managedFields", Value::Null);
             Switch {
                 is_main: text(&old, "/metadata/name") == main,
                 new: new.get("spec").cloned().unwrap_or_default(),
@@ -162,7 +162,7 @@ impl Plan {
         let mut annotations =
             cluster.pointer("/metadata/annotations").and_then(Value::as_object).cloned().unwrap_or_default();
         annotations.insert(ADOPTING_ANNOTATION.to_owned(), json!(workload.to_string()));
-        changes::set(&mut cluster, "/metadata/annotations", Value::Object(annotations));
+        fields::set(&mut cluster, "/metadata/annotations", Value::Object(annotations));
         let record =
             Record { cluster: name, container, claim, sub_path, old_label, services, ..Record::default() };
         Ok(Self { cluster, record, notes })

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::namespace::{CLUSTER, CONFIG_MAP};
-use super::{Run, changes, refusal};
+use super::{Run, fields, refusal};
 use crate::convert::text;
 use crate::errors::PluginError;
 
@@ -80,7 +80,7 @@ impl Record {
     }
 
     pub(super) async fn create(self, run: &Run<'_>) -> Result<Self, PluginError> {
-        let metadata = json!({"name": run.workload.own_name(), "ownerReferences": [changes::owner(&run.live_workload().await?, false)]});
+        let metadata = json!({"name": run.workload.own_name(), "ownerReferences": [fields::owner(&run.live_workload().await?, false)]});
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": self.data()});
         run.namespace.create(CONFIG_MAP, &map).await.map(|_| self)
     }
@@ -91,7 +91,7 @@ impl Record {
             (std::mem::replace(&mut self.stage, stage), "another run of this command has got ahead");
         let if_unchanged = |map: &mut Value| {
             let is_unchanged = Self::parse(map)?.stage == expected;
-            changes::set(map, "/data", self.data());
+            fields::set(map, "/data", self.data());
             is_unchanged.then_some(()).ok_or_else(|| overtaken.to_owned())
         };
         let changed = run.namespace.change(CONFIG_MAP, &run.workload.own_name(), if_unchanged).await?;
@@ -102,7 +102,7 @@ impl Record {
     pub(super) async fn live_cluster(&self, run: &Run<'_>) -> Result<Option<Value>, PluginError> {
         let is_own = |cluster: &Value| match &self.cluster_uid {
             Some(uid) => text(cluster, "/metadata/uid") == uid,
-            None => text(cluster, &changes::annotation(ADOPTING_ANNOTATION)) == run.workload.to_string(),
+            None => text(cluster, &fields::annotation(ADOPTING_ANNOTATION)) == run.workload.to_string(),
         };
         Ok(run.namespace.get(CLUSTER, &self.cluster).await?.filter(is_own))
     }

@@ -121,7 +121,7 @@ fn the_runtimes_command_becomes_the_containers_and_only_its_own_words_are_expand
         (json!(["run", "$(A)"]), vec!["run", "$(A)"], json!({"name": "app", "command": ["run", "$(A)"]})),
     ] {
         let mut container = json!({"name": "app"});
-        changes::set(&mut container, "/args", args);
+        fields::set(&mut container, "/args", args);
         let mut source = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
         plan::set_command(&mut source, "app", &Vec::from_iter(words.into_iter().map(str::to_owned)));
         assert_eq!(source["spec"]["template"]["spec"]["containers"][0], expected);
