@@ -279,3 +279,15 @@ def test_every_state_of_a_running_database_is_accepted_and_left_as_it_is(hosts, 
     before = contents(source)
     hosts.files("import", source)
     assert contents(source) == before
+
+
+def test_the_files_of_an_unfinished_adoption_stay_blocked_until_an_import_succeeds(site):
+    hosts = Hosts(site, puppet, "--ttl=60", size=1, member_flags=["--quota-bytes=32MiB"])
+    key, large = "outrigger.dev/files/job/import", archive({"a": random.Random(1).randbytes(16 << 20)})
+    hosts.outrigger("put", key, "copying another-cluster/1")
+    # The other election's share of the quota makes this import fail after it has begun.
+    hosts.outrigger("files", "import", "-", "--election=other", input=large)
+    assert "other elections have" in store(hosts, large, code=1).error
+    assert key.encode() in hosts.outrigger("get", key).stdout
+    store(hosts, archive({"a": b"a"}))
+    assert key.encode() not in hosts.outrigger("get", key, code=None).stdout

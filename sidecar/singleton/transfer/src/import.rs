@@ -85,8 +85,16 @@ async fn store_source(
 ) -> Result<Imported, TransferError> {
     let fence = acquire(store, lease).await?;
     let revision = fence.token;
+    let release = pb::DeleteRangeRequest { key: fence.key.clone().into(), ..Default::default() };
+    let release = pb::TxnRequest {
+        compare: vec![compare(Condition::Modified(fence.key.clone(), revision))],
+        success: vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestDeleteRange(release)) }],
+        failure: Vec::new(),
+    };
     let has_replaced =
         outrigger_replicator::import(store, fence, capture, args.replace).await.map_err(failed)?;
+    let on_failure = &mut give_up_after(ATTEMPTS);
+    store.retry(async |members| members.txn(release.clone()).await, on_failure).await.map_err(failed)?;
     let Head { count, bytes, .. } = *capture.tree.head();
     let top = capture.paths().filter(|path| path.components().count() == 1).take(8).collect();
     Ok(Imported { count, bytes, top, replaced_revision: has_replaced.then_some(revision) })
@@ -95,19 +103,23 @@ async fn store_source(
 async fn acquire(store: &mut Store<Members>, lease: i64) -> Result<Fence, TransferError> {
     let key = store.keys.import();
     let on_failure = &mut give_up_after(ATTEMPTS);
-    // A key without a lease is an adoption's.
+    // A key without a lease is an adoption's. It keeps a program off files that may be incomplete, so it must outlast a failed import.
     let left = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == 0);
     if left.as_ref().is_some_and(|left| store.is_own_adoption(left)) {
         return Err(TransferError::Adopting);
     }
+    // The value tells this import from another one.
+    let value = lease.to_string().into_bytes();
     let request = pb::TxnRequest {
-        compare: vec![compare(Condition::Modified(key.clone(), left.map_or(0, |left| left.mod_revision)))],
-        success: vec![put(key.clone(), Vec::new(), lease)],
+        compare: vec![compare(Condition::Modified(
+            key.clone(),
+            left.as_ref().map_or(0, |left| left.mod_revision),
+        ))],
+        success: vec![put(key.clone(), value.clone(), if left.is_some() { 0 } else { lease })],
         failure: Vec::new(),
     };
     store.retry(async |members| members.txn(request.clone()).await, on_failure).await.map_err(failed)?;
-    let own = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.lease == lease);
-
+    let own = store.get(key.clone(), on_failure).await.map_err(failed)?.filter(|found| found.value == value);
     Ok(Fence { key, token: own.ok_or(TransferError::Busy(TTL))?.mod_revision })
 }
 
