@@ -21,6 +21,7 @@ mod large;
 mod learners;
 mod leases;
 mod lifecycle;
+mod limited;
 mod listing;
 mod locks;
 mod overload;
@@ -119,6 +120,9 @@ pub struct Options {
     /// Values of 100 KB in the group `repair`.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(2..=15_000), default_value_if("quick", "true", "100"))]
     pub repair_values: u32,
+    /// The memory limit of the group `limited`, in MiB.
+    #[arg(long, default_value_t = 256)]
+    pub limit_mib: u64,
     /// Milliseconds that the group `slow-sync` adds to each sync.
     #[arg(long, default_value_t = 2)]
     pub sync_delay_ms: u64,
@@ -343,6 +347,8 @@ async fn measure(run: &mut Run, group: Group, side: &Side, place: usize) -> Resu
     let start = async || System::start(side, &folder).await;
     match group {
         Group::Puts => throughput::puts(run, &start().await?, place).await?,
+        Group::Tonic => throughput::tonic(run, &start().await?, place).await?,
+        Group::Limited => limited::puts(run, side, &folder, place).await?,
         Group::Secured => secured::puts(run, side, &folder, place).await?,
         Group::Gateway => throughput::gateway_puts(run, &start().await?, place).await?,
         Group::Reads => throughput::reads(run, &start().await?, place).await?,

@@ -27,7 +27,7 @@ pub use self::batches::Batches;
 use self::kv_client::KvClient;
 use crate::histogram::Histogram;
 use outrigger_tests::client_pki::ClientPki;
-use outrigger_tests::etcd_wire::{PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
+use outrigger_tests::etcd_wire::{Client, PutRequest, RequestOp, RequestUnion, TxnRequest, lazy_channel};
 use outrigger_tests::http1::Connection;
 use outrigger_tests::proc_stat::{self, Usage};
 
@@ -50,6 +50,10 @@ pub enum Action {
     SerializableRead,
     /// [`Action::Read`] nine times out of ten, else [`Action::Put`].
     Mixed,
+    /// [`Action::Put`] through tonic's client, as an application would send it.
+    TonicPut,
+    /// [`Action::Mixed`] through tonic's client.
+    TonicMixed,
     /// Propose a command to the state machine of an application, on the member's port for applications.
     Command,
 }
@@ -264,6 +268,7 @@ pub struct Caller {
     endpoint: SocketAddr,
     gateway: Option<Connection>,
     etcd: KvClient,
+    tonic: Client,
     application: ConsensusClient<Channel>,
     session: Bytes,
     sequence: u64,
@@ -284,6 +289,7 @@ impl Caller {
             endpoint,
             gateway: None,
             etcd,
+            tonic: Client::on(channel.clone()),
             application: ConsensusClient::new(channel.clone()),
             session: Bytes::copy_from_slice(&rand::random::<u128>().to_le_bytes()),
             sequence: 0,
@@ -300,6 +306,13 @@ impl Caller {
             Action::Put | Action::Mixed => {
                 let request = PutRequest { key, value: value.clone(), ..PutRequest::default() };
                 self.etcd.put(&request).await.map(drop)
+            }
+            Action::TonicMixed if rand::random_ratio(9, 10) => {
+                self.tonic.get(&key, false, REQUEST_DEADLINE).await.map(drop)
+            }
+            Action::TonicPut | Action::TonicMixed => {
+                let request = PutRequest { key, value: value.clone(), ..PutRequest::default() };
+                self.tonic.put(request, REQUEST_DEADLINE).await.map(drop)
             }
             Action::GatewayPut => {
                 let put = tokio::time::timeout(REQUEST_DEADLINE, self.put_json(&key, value)).await;

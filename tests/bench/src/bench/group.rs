@@ -7,6 +7,10 @@ use clap::ValueEnum;
 pub enum Group {
     /// Puts at each number of clients.
     Puts,
+    /// Puts, and the mix of `mixed`, through tonic's client, which takes more of the shared cores than the generator's own.
+    Tonic,
+    /// Puts of 64 clients with a memory limit, relative to those without one.
+    Limited,
     /// Puts of 64 clients over TLS, as a user with a prefix permission.
     Secured,
     /// Puts of 64 clients as JSON over HTTP/1.1, with a connection each.

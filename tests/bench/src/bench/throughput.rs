@@ -43,6 +43,15 @@ pub(super) async fn mixed(run: &mut Run, system: &System, place: usize) -> Resul
     measured(run, system, place, ("90 % linearizable reads", Action::Mixed, 64)).await
 }
 
+/// Puts at each number of clients, and then the mix of [`mixed`], through tonic's client.
+pub(super) async fn tonic(run: &mut Run, system: &System, place: usize) -> Result<()> {
+    for clients in run.options.clients.clone() {
+        measured(run, system, place, ("put with tonic", Action::TonicPut, clients)).await?;
+    }
+    load::fill_keys(&plan(run, system, Action::Put, FILL_CLIENTS).await?).await?;
+    measured(run, system, place, ("90 % linearizable reads with tonic", Action::TonicMixed, 64)).await
+}
+
 /// Puts and linearizable reads of clients that are spread over the followers.
 pub(super) async fn followers(run: &mut Run, system: &System, place: usize) -> Result<()> {
     fill(run, system).await?;
