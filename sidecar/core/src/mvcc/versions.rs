@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::commands::span::Span;
+use super::response::KvRefusal;
 use super::state::row::{Mark, Meta, Row};
 use super::state::size::cost_bytes;
 use super::state::view::{NEVER_COMPACTED, View};
@@ -70,6 +72,18 @@ impl View {
         before.sort_unstable_by_key(|(mark, _)| *mark);
         with_values(before.into_iter().map(|(_, row)| row).chain(super::stored::rows_since(self)))
             .map(|(row, value)| Ok(version(row, value?)))
+    }
+
+    /// The version of every key that exists at a revision, in key order; 0 or less means the current revision. May block.
+    ///
+    /// # Errors
+    /// [`KvRefusal::Compacted`], [`KvRefusal::FutureRevision`].
+    pub fn versions_at(
+        &self,
+        revision: i64,
+    ) -> Result<impl Iterator<Item = Result<Version<'_>, Unreadable>>, KvRefusal> {
+        let rows = self.rows_between(Span::From(&[]), self.resolve(revision)?);
+        Ok(with_values(rows).map(|(row, value)| Ok(version(row, value?))))
     }
 
     /// A key space of living keys alone, whose past is compacted; it stands at `revision`, which no version may exceed.

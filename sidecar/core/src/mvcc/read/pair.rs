@@ -3,7 +3,6 @@
 //! In the encoding the value comes last, so that a large one can be sent from the memory of the key space. Decoders accept fields
 //! in any order.
 
-use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use bytes::{Bytes, BytesMut};
@@ -119,19 +118,6 @@ impl<'a> Pair<'a> {
     #[must_use]
     pub fn is_suspect(&self) -> bool {
         self.value_len > 0 && self.row.is_suspect()
-    }
-
-    /// Reads the value past the cache, for a pass over the whole keyspace. May block.
-    ///
-    /// # Errors
-    /// When a value is damaged, and no member supplies it.
-    pub fn load_uncached(&self) -> Result<(), Unreadable> {
-        let value = match self.row.value_once()? {
-            Cow::Borrowed(value) => Value::Inline(value),
-            Cow::Owned(value) => Value::Read(value.into()),
-        };
-        self.value.get_or_init(|| value);
-        Ok(())
     }
 
     /// A reader of the value; `None` if it is in memory or not wanted.

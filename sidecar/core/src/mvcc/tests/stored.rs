@@ -11,8 +11,8 @@ use super::model::Model;
 use super::properties::{apply, check, command};
 use crate::level::Level;
 use crate::mvcc::{
-    Command, DeleteRange, ExpandedChunk, KeyRange, KeySpace, KvOp, OpAnswer, StoredValue, Txn, TxnOp,
-    TxnOperation, View,
+    Command, DeleteRange, ExpandedChunk, KeyRange, KeySpace, KvOp, OpAnswer, Range, SortTarget, StoredValue,
+    Txn, TxnOp, TxnOperation, View,
 };
 use crate::state_machine::StateMachine;
 use crate::values::{
@@ -113,6 +113,23 @@ fn versions_share_reads_and_a_damaged_value_is_read_again() {
     let read = view.versions().map(|version| version.unwrap().content.unwrap().value.into_owned());
     assert!(read.eq(written.into_iter().map(String::into_bytes)));
     assert_eq!(contents.single_reads.load(Ordering::Relaxed), 1);
+}
+
+#[test]
+fn a_sort_by_value_shares_reads_in_whatever_order_the_keys_were_written() {
+    let (contents, values) = disk();
+    let mut keyspace = empty(&values);
+    for number in 0..200 {
+        let (key, value) = (format!("{:03}", number * 77 % 200), format!("{:<1000}", 1000 - number));
+        apply(&mut keyspace, &Command::new(KvOp::Put(put(&key, &value))));
+    }
+    let range = KeyRange { key: Bytes::from_static(b"0"), end: Bytes::from_static(b"2") };
+    let request = Range { range, target: SortTarget::Value.into(), keys_only: true, ..Range::default() };
+    let sorted = keyspace.view().range(&request).unwrap().kvs;
+    // "1000" sorts before "801".
+    let expected = [0].into_iter().chain((1..200).rev()).map(|number| format!("{:03}", number * 77 % 200));
+    assert!(sorted.iter().map(|kv| kv.key.clone()).eq(expected));
+    assert!(contents.single_reads.load(Ordering::Relaxed) <= 2);
 }
 
 proptest! {

@@ -1,10 +1,11 @@
-//! Sorts rows by their values, with few reads of each and only two values in memory.
+//! Sorts rows by their values, with few reads of each and few values in memory.
 //!
 //! Each value is compared with a pivot once, and reduced to where it first differs and its next bytes. That orders all rows except those
 //! with equal codes, which are sorted again among themselves. A prefix that many values share costs no extra round.
 
 use std::cmp::Ordering;
 
+use super::read_ahead::with_values;
 use crate::mvcc::state::row::Row;
 use crate::values::Unreadable;
 
@@ -59,8 +60,10 @@ fn refine(rows: &mut [(Code, &Row)], is_descending: bool, rounds: u32) -> Result
     }
     let Some(&(_, middle)) = rows.get(rows.len() / 2) else { return Ok(()) };
     let pivot = middle.value_once()?;
-    for (code, row) in rows.iter_mut() {
-        *code = Code::of(&row.value_once()?, &pivot);
+    let mut in_file_order: Vec<&Row> = rows.iter().map(|(_, row)| *row).collect();
+    in_file_order.sort_by_cached_key(|row| row.location().map(|(file, extent)| (file, extent.offset)));
+    for (place, (row, value)) in rows.iter_mut().zip(with_values(in_file_order.into_iter())) {
+        *place = (Code::of(&value?, &pivot), row);
     }
     drop(pivot);
     rows.sort_unstable_by(|a, b| finish(a.0.cmp(&b.0), a.1, b.1));

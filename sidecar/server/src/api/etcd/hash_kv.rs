@@ -3,13 +3,8 @@
 //! It covers the living keys in order, each with its value, revisions, version and lease. It differs from etcd's hash,
 //! which covers etcd's own encoding of the history: only members of one cluster are compared.
 
-use std::ops::ControlFlow;
-
-use bytes::{BufMut, Bytes, BytesMut};
-use outrigger_core::mvcc::{KeyRange, KeyValue, KvRefusal, Range, View};
-
-/// The protocol's mark for a range without a start or an end.
-const NO_END: Bytes = Bytes::from_static(&[0]);
+use bytes::{BufMut, BytesMut};
+use outrigger_core::mvcc::{KvRefusal, Version, View};
 
 /// A hash and its revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,33 +22,31 @@ pub(super) struct Hashed {
 pub(super) fn hash(view: &View, revision: i64) -> Result<Hashed, KvRefusal> {
     let now = view.revision().0;
     let is_now = revision <= 0 || revision == now;
-    let range = KeyRange { key: NO_END, end: NO_END };
-    let mut pairs = view.lookup(Range { range, revision, ..Range::default() })?.select()?;
     let (mut hash, mut numbers) = (0, BytesMut::new());
-    pairs.read_next(|pair| {
-        pair.load_uncached()?;
-        hash = append(hash, &pair.to_key_value()?, &mut numbers);
-        Ok(ControlFlow::Continue(()))
-    })?;
+    for version in view.versions_at(revision)? {
+        hash = append(hash, &version?, &mut numbers);
+    }
     Ok(Hashed { hash, revision: if is_now { now } else { revision } })
 }
 
 /// Adds a pair to the hash.
 ///
 /// Lengths come first, so that two different pairs never give the same bytes.
-fn append(hash: u32, kv: &KeyValue, numbers: &mut BytesMut) -> u32 {
+fn append(hash: u32, version: &Version<'_>, numbers: &mut BytesMut) -> u32 {
+    let Version { key, revision, content: Some(content), .. } = version else { return hash };
     numbers.clear();
-    numbers.put_u64_le(kv.key.len() as u64);
-    numbers.put_u64_le(kv.value.len() as u64);
-    for number in [kv.create_revision, kv.mod_revision, kv.version, kv.lease] {
+    numbers.put_u64_le(key.len() as u64);
+    numbers.put_u64_le(content.value.len() as u64);
+    for number in [content.create_revision, *revision, content.version, content.lease] {
         numbers.put_i64_le(number);
     }
-    let hash = crc32c::crc32c_append(hash, numbers);
-    crc32c::crc32c_append(crc32c::crc32c_append(hash, &kv.key), &kv.value)
+    numbers.put_slice(key);
+    crc32c::crc32c_append(crc32c::crc32c_append(hash, numbers), &content.value)
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use outrigger_core::mvcc::{Command, Compact, KeySpace, KvOp, Put};
     use outrigger_core::state_machine::StateMachine;
 
@@ -88,6 +81,14 @@ mod tests {
         assert_eq!(hash(&space.view(), 0).unwrap(), now);
         assert_eq!(hash(&space.view(), then.revision), Err(KvRefusal::Compacted));
         assert_eq!(hash(&space.view(), now.revision + 1), Err(KvRefusal::FutureRevision));
+    }
+
+    /// Members of two releases are compared during a rolling update.
+    #[test]
+    fn the_hash_is_that_of_earlier_releases() {
+        let mut space = filled();
+        put(&mut space, "key/0", "changed");
+        assert_eq!(hash(&space.view(), 0).unwrap().hash, 2_252_915_399);
     }
 
     #[test]
