@@ -7,12 +7,18 @@ use std::time::Duration;
 
 use outrigger_core::types::ClusterId;
 
-/// The pause between two rounds of asking the seeds.
+/// The longest pause between two rounds of asking the seeds.
 pub const ROUND: Duration = Duration::from_millis(500);
 /// The time limit for the answer to a join request.
 ///
 /// The answer comes when the joiner's entry is applied, and the request may be forwarded to the leader first.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The pause before the seeds are asked again. It is short at first, because members that start together soon answer.
+#[must_use]
+pub fn pause_after(waited: Duration) -> Duration {
+    (waited / 4).clamp(Duration::from_millis(10), ROUND)
+}
 
 /// The members to ask for admission.
 #[derive(Clone, Debug, PartialEq, Eq)]

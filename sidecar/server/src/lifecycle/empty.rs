@@ -11,6 +11,7 @@ use outrigger_proto::v1::Phase as WirePhase;
 use outrigger_shell::founding;
 use outrigger_shell::joining::{self, Candidates};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::new_member::{Bootstrapped, NewMember};
 use super::seeds::Seed;
@@ -40,7 +41,7 @@ impl Lifecycle {
         self.reclaim_removed(super::data_dir_care::KEPT_ASIDE).await?;
         self.inspect_previous().await?;
         self.stand(Phase::Empty, "discovering peers".to_string());
-        let stop = self.stop.clone();
+        let (stop, began) = (self.stop.clone(), Instant::now());
         loop {
             let round = tokio::select! {
                 () = stop.cancelled() => return Ok(Next::Stop),
@@ -72,7 +73,7 @@ impl Lifecycle {
                 },
                 Round::Wait { phase, waiting_for } => self.stand(phase, waiting_for),
             }
-            let pause = tokio::time::sleep(joining::ROUND);
+            let pause = tokio::time::sleep(joining::pause_after(began.elapsed()));
             tokio::select! {
                 () = stop.cancelled() => return Ok(Next::Stop),
                 command = commands.recv() => {
