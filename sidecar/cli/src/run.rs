@@ -9,7 +9,7 @@ pub(super) fn run(args: &RunArgs) -> Result<(), CliError> {
     let config = Config::load(args).map_err(CliError::Config)?;
     telemetry::init(&config.log_level, config.log_format)?;
     if config.memory.limit_bytes.is_some() {
-        allocator::return_memory_at_once(args);
+        allocator::return_memory_soon(args);
     }
     wiring::run(config).map_err(CliError::Member)
 }

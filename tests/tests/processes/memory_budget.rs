@@ -69,9 +69,9 @@ async fn purge_delay(cluster: &mut Cluster, spec: Spec) -> Result<Option<String>
 }
 
 #[tokio::test]
-async fn only_a_member_with_a_memory_limit_returns_freed_memory_at_once() -> Result<()> {
+async fn only_a_member_with_a_memory_limit_returns_freed_memory_soon() -> Result<()> {
     for (limit, given, expected) in
-        [("128MiB", None, Some("0")), ("128MiB", Some("7"), Some("7")), ("0", None, None)]
+        [("128MiB", None, Some("10")), ("128MiB", Some("7"), Some("7")), ("0", None, None)]
     {
         let folder = tempfile::tempdir()?;
         let mut cluster = Cluster::prepare(&binaries::outrigger()?, folder.path(), 1).await?;
@@ -95,6 +95,6 @@ async fn a_member_with_a_memory_limit_keeps_the_settings_that_it_read_from_a_pip
     let limit = cluster.member(0)?.metric("outrigger_memory_limit_bytes").await?;
     ensure!(limit == 128 << 20 && delay.is_none(), "the limit is {limit} and the delay {delay:?}");
     let log = cluster.member_mut(0)?.process()?.log();
-    ensure!(log.contains("is not a regular file") && log.contains("set MIMALLOC_PURGE_DELAY=0"), "{log}");
+    ensure!(log.contains("is not a regular file") && log.contains("set MIMALLOC_PURGE_DELAY=10"), "{log}");
     Ok(())
 }
