@@ -8,6 +8,7 @@ use outrigger_connect::prefix_end;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 use outrigger_text::{PathError, lease_hex};
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -64,16 +65,10 @@ pub(super) async fn get(endpoints: &Endpoints, args: GetArgs, output: &mut Outpu
     match output.format() {
         Format::Json => output.json(&range_json(&answer))?,
         Format::Table if args.count_only => output.line(&answer.count.to_string())?,
-        Format::Table => {
-            for kv in &answer.kvs {
-                if !args.print_value_only {
-                    output.bytes(&kv.key)?;
-                }
-                if !args.keys_only {
-                    output.bytes(&kv.value)?;
-                }
-            }
-        }
+        Format::Table => output.bytes(answer.kvs.iter().flat_map(|kv| {
+            let key = (!args.print_value_only).then_some(&kv.key);
+            key.into_iter().chain((!args.keys_only).then_some(&kv.value))
+        }))?,
     }
     Ok(())
 }
@@ -129,10 +124,7 @@ pub(super) async fn put(endpoints: &Endpoints, args: PutArgs, output: &mut Outpu
         }))?,
         Format::Table => {
             output.line("OK")?;
-            if let Some(prev) = &answer.prev_kv {
-                output.bytes(&prev.key)?;
-                output.bytes(&prev.value)?;
-            }
+            output.bytes(keys_and_values(answer.prev_kv.as_slice()))?;
         }
     }
     Ok(())
@@ -166,10 +158,7 @@ pub(super) async fn del(endpoints: &Endpoints, args: DelArgs, output: &mut Outpu
         }))?,
         Format::Table => {
             output.line(&answer.deleted.to_string())?;
-            for prev in &answer.prev_kvs {
-                output.bytes(&prev.key)?;
-                output.bytes(&prev.value)?;
-            }
+            output.bytes(keys_and_values(&answer.prev_kvs))?;
         }
     }
     Ok(())
@@ -198,13 +187,24 @@ pub(super) async fn compact(
     Ok(())
 }
 
-pub(super) fn range_json(answer: &pb::RangeResponse) -> Value {
-    json!({
-        "header": header_json(answer.header.as_ref()),
-        "kvs": answer.kvs.iter().map(kv_json).collect::<Vec<_>>(),
-        "more": answer.more,
-        "count": answer.count,
-    })
+pub(super) fn keys_and_values(kvs: &[KeyValue]) -> impl Iterator<Item = &Bytes> {
+    kvs.iter().flat_map(|kv| [&kv.key, &kv.value])
+}
+
+pub(super) fn range_json(answer: &pb::RangeResponse) -> impl Serialize {
+    #[derive(Serialize)]
+    struct Range<'a> {
+        count: i64,
+        header: Value,
+        #[serde(serialize_with = "one_at_a_time")]
+        kvs: &'a [KeyValue],
+        more: bool,
+    }
+    fn one_at_a_time<S: Serializer>(kvs: &[KeyValue], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(kvs.iter().map(kv_json))
+    }
+    let header = header_json(answer.header.as_ref());
+    Range { count: answer.count, header, kvs: &answer.kvs, more: answer.more }
 }
 
 pub(super) fn header_json(header: Option<&pb::ResponseHeader>) -> Value {

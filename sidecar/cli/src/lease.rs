@@ -115,7 +115,7 @@ async fn time_to_live(
         Format::Table => {
             let (left, granted) = (answer.ttl, answer.granted_ttl);
             output.line(&format!("lease {} has {left} of {granted} seconds left", hex(id)))?;
-            answer.keys.iter().try_for_each(|key| output.bytes(key))?;
+            output.bytes(&answer.keys)?;
         }
     }
     Ok(())

@@ -26,7 +26,7 @@ pub(super) async fn get(endpoints: &Endpoints, key: String, output: &mut Output)
     let value = answer.map_err(|status| asked.refused_read(&status))?.into_inner().value;
     match (output.format(), serde_json::from_slice::<Value>(&value)) {
         (Format::Json, Ok(value)) => output.json(&value)?,
-        (Format::Table, _) | (Format::Json, Err(_)) => output.bytes(&value)?,
+        (Format::Table, _) | (Format::Json, Err(_)) => output.bytes([&value])?,
     }
     Ok(())
 }

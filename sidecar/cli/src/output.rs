@@ -1,6 +1,6 @@
 //! The one place that prints: tables, JSON and plain lines for commands, over any writer.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use outrigger_text::{error_chain, printable, table_with_gap};
@@ -19,7 +19,8 @@ pub enum Format {
 
 /// Where a command's answer goes.
 pub struct Output {
-    writer: Box<dyn Write + Send>,
+    /// Flushed by every method. Standard output alone would make a system call for each line.
+    writer: BufWriter<Box<dyn Write + Send>>,
     format: Format,
 }
 
@@ -33,13 +34,13 @@ impl Output {
     /// Prints to standard output.
     #[must_use]
     pub fn stdout(format: Format) -> Self {
-        Self { writer: Box::new(io::stdout()), format }
+        Self::to(Box::new(io::stdout()), format)
     }
 
     /// Prints to any writer.
     #[must_use]
     pub fn to(writer: Box<dyn Write + Send>, format: Format) -> Self {
-        Self { writer, format }
+        Self { writer: BufWriter::with_capacity(64 << 10, writer), format }
     }
 
     /// The format of the answer.
@@ -53,16 +54,19 @@ impl Output {
     /// # Errors
     /// When the writer fails.
     pub fn line(&mut self, text: &str) -> io::Result<()> {
-        writeln!(self.writer, "{}", printable(text))
+        self.bytes([printable(text).as_bytes()])
     }
 
-    /// Prints the bytes unescaped, then a newline.
+    /// Prints each item unescaped, followed by a newline.
     ///
     /// # Errors
     /// When the writer fails.
-    pub fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.writer.write_all(bytes)?;
-        self.writer.write_all(b"\n")
+    pub fn bytes(&mut self, items: impl IntoIterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
+        for item in items {
+            self.writer.write_all(item.as_ref())?;
+            self.writer.write_all(b"\n")?;
+        }
+        self.writer.flush()
     }
 
     /// Prints one indented JSON document.
@@ -71,7 +75,7 @@ impl Output {
     /// When the writer fails.
     pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer_pretty(&mut self.writer, value)?;
-        self.writer.write_all(b"\n")
+        self.line("")
     }
 
     /// Prints one JSON document on a line of its own, for answers that have no end.
@@ -80,7 +84,7 @@ impl Output {
     /// When the writer fails.
     pub fn json_line(&mut self, value: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.writer, value)?;
-        self.writer.write_all(b"\n")
+        self.line("")
     }
 
     /// Prints a table whose columns are as wide as their widest cell, with two spaces between them.

@@ -42,12 +42,7 @@ fn print(answer: &pb::TxnResponse, output: &mut Output) -> Result<(), CliError> 
         match response {
             Response::ResponsePut(_) => output.line("OK")?,
             Response::ResponseDeleteRange(deleted) => output.line(&deleted.deleted.to_string())?,
-            Response::ResponseRange(range) => {
-                for kv in &range.kvs {
-                    output.bytes(&kv.key)?;
-                    output.bytes(&kv.value)?;
-                }
-            }
+            Response::ResponseRange(range) => output.bytes(kv::keys_and_values(&range.kvs))?,
             Response::ResponseTxn(nested) => print(nested, output)?,
         }
     }
