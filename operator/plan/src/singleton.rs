@@ -169,7 +169,7 @@ impl Singleton {
     #[must_use]
     pub fn record_before(&self, requeued: Option<i64>) -> Record {
         let mut record = self.record.clone();
-        let Some(token) = requeued else { return record };
+        let Some(token) = requeued.filter(|_| self.needs_trial()) else { return record };
         let Some(active) = self.queue.first().filter(|active| active.token == token) else { return record };
         if self.is_proven(active.pod) {
             record.trial = self.new_trial(token);

@@ -7,6 +7,7 @@
 mod tests;
 
 use super::live::Live;
+use super::protect;
 use super::step::{Decision, Step};
 use super::update::COMES_BACK_WITHIN;
 use super::wait::Wait;
@@ -17,6 +18,11 @@ use crate::singleton::{Candidate, Failure, Program, STAYS_UP_FOR, Singleton};
 
 /// Returns what to do instead of `decision`, or that decision.
 pub(super) fn guard(facts: &Facts, cluster: ClusterId, decision: Decision) -> Decision {
+    if matches!(decision, Decision::Wait(Wait::RemovesApplicationLeader { .. }))
+        && let Some(step) = before_scale_down(facts, cluster)
+    {
+        return step;
+    }
     let is_updating = facts.restart_outdated && !facts.hibernated;
     let Some(singleton) = facts.rollout.singleton.as_ref().filter(|_| is_updating) else { return decision };
     if let Some(step) = fall_back(facts, singleton) {
@@ -47,6 +53,15 @@ pub(super) fn guard(facts: &Facts, cluster: ClusterId, decision: Decision) -> De
         ) if singleton.record.trial.is_some() => Decision::Wait(wait(facts, singleton)),
         Decision::Act(_) | Decision::Wait(_) | Decision::Settled => decision,
     }
+}
+
+/// Moves the program to a pod that stays. Only the operator can: a singleton has no switchover command.
+fn before_scale_down(facts: &Facts, cluster: ClusterId) -> Option<Decision> {
+    let singleton = facts.rollout.singleton.as_ref()?;
+    let may_lead =
+        |pod| facts.is_wanted(pod) && protect::is_ready(facts, pod) && singleton.is_proven(Some(pod));
+    let next = singleton.queue.iter().find(|candidate| candidate.pod.is_some_and(may_lead))?;
+    (!singleton.needs_trial() && is_well(facts, cluster)).then(|| hand_over(facts, singleton, next))?
 }
 
 /// Returns the program to the proven version, if the active one has failed or is no longer wanted. Clients may be waiting, so this goes first.
@@ -91,14 +106,11 @@ fn is_kept(facts: &Facts, singleton: &Singleton, pod: PodId) -> bool {
 }
 
 fn instead_of_restart(facts: &Facts, cluster: ClusterId, singleton: &Singleton, pod: PodId) -> Decision {
-    let is_well = facts.leader_of(cluster).is_some_and(|(pod, leader)| {
-        let live = Live { facts, role: RosterRole::Voter, cluster, pod, leader };
-        live.unwell().is_empty() && live.not_durable().is_none()
-    });
+    let is_well = is_well(facts, cluster);
     let waiting = Decision::Wait(wait(facts, singleton));
     if singleton.pods.values().any(|instance| instance.version == singleton.wanted) {
-        let may_begin = is_well && failure(singleton).is_none();
-        return may_begin.then(|| hand_over(facts, singleton)).flatten().unwrap_or(waiting);
+        let updated = singleton.first_updated().filter(|_| is_well && failure(singleton).is_none());
+        return updated.and_then(|updated| hand_over(facts, singleton, updated)).unwrap_or(waiting);
     }
     // A pod must get the new version first. One with a version that never worked has the least to lose.
     let others = Vec::from_iter(facts.all_application_pods().filter(|(other, _)| *other != pod));
@@ -112,11 +124,17 @@ fn instead_of_restart(facts: &Facts, cluster: ClusterId, singleton: &Singleton, 
     }
 }
 
-/// The next step towards the first updated candidate: the standbys before it go to the back, and then the active candidate does.
-fn hand_over(facts: &Facts, singleton: &Singleton) -> Option<Decision> {
-    let (active, standbys) = singleton.queue.split_first()?;
-    let updated = singleton.first_updated().filter(|updated| *updated != active)?;
-    requeue(facts, standbys.first().filter(|next| *next != updated).unwrap_or(active))
+fn is_well(facts: &Facts, cluster: ClusterId) -> bool {
+    facts.leader_of(cluster).is_some_and(|(pod, leader)| {
+        let live = Live { facts, role: RosterRole::Voter, cluster, pod, leader };
+        live.unwell().is_empty() && live.not_durable().is_none()
+    })
+}
+
+/// The next step towards a candidate: the standbys before it go to the back, and then the active candidate does.
+fn hand_over(facts: &Facts, singleton: &Singleton, to: &Candidate) -> Option<Decision> {
+    let (active, standbys) = singleton.queue.split_first().filter(|(active, _)| *active != to)?;
+    requeue(facts, standbys.first().filter(|next| *next != to).unwrap_or(active))
 }
 
 fn requeue(facts: &Facts, candidate: &Candidate) -> Option<Decision> {

@@ -1,4 +1,4 @@
-//! What the clients of a singleton see of bad versions, of a slow start, and of a program that takes long to stop.
+//! What the clients of a singleton see of bad versions, of a scale-down, of a slow start, and of a program that takes long to stop.
 
 use std::time::Instant;
 
@@ -55,6 +55,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         ensure!(patient.recovered(reverted).await?.is_zero(), "the revert has interrupted the program");
         seen(&format!("a version that {problem} is given up, and its revert interrupts nothing"));
     }
+    notes.push(scale_down(&web, &client).await?);
     slow_start(&web, &client).await?;
     slow_stop(&web).await?;
     Ok(Outcome { notes, ..Outcome::default() })
@@ -74,6 +75,24 @@ async fn deploy(web: &Subject, container: &Value) -> Result<()> {
 }
 
 /// The program listens at once, but responds with errors for 5 s.
+async fn scale_down(web: &Subject, client: &Client) -> Result<String> {
+    web.patch(&json!({"replicas": 3})).await?;
+    for _ in 0..2 {
+        let pod = active_pod(web).await?;
+        if pod != "web-2" {
+            web.kubectl.run(&["delete", "pod", &pod]).await?;
+        }
+    }
+    ensure!(active_pod(web).await? == "web-2", "the last standby has not taken over");
+    let since = Instant::now();
+    web.patch(&json!({"replicas": 2})).await?;
+    web.kubectl.run(&["wait", "pod/web-2", "--for=delete", "--timeout=180s"]).await?;
+    active_pod(web).await?;
+    ensure!(client.body().await? == "good", "the program does not serve");
+    seen("a scale-down moves the program out of the pod that it removes");
+    Ok(format!("a scale-down from the leading pod: clients were out for {:.1?}", client.outage(since)))
+}
+
 async fn slow_start(web: &Subject, client: &Client) -> Result<()> {
     let since = Instant::now();
     deploy(web, &container(&format!("(/busybox sleep 5; echo slow >/www/version) & {SERVE}"))).await?;

@@ -197,6 +197,30 @@ fn a_good_version_costs_one_handover() {
 }
 
 #[test]
+fn a_scale_down_moves_the_program_to_a_pod_that_stays_with_one_handover() {
+    let mut world = World::new(5);
+    world.queue.reverse();
+    let shrinking = |world: &World| {
+        let mut facts = world.facts();
+        facts.pools[Pool::Main].replicas = 3;
+        facts
+    };
+    let mut unwell = shrinking(&world);
+    silence(&mut unwell, 1);
+    assert!(!matches!(plan(&unwell), Decision::Act(Step::Requeue { .. })));
+    for ordinal in [3, 4] {
+        let facts = shrinking(&world);
+        let Decision::Act(Step::Requeue { pod, token }) = plan(&facts) else { panic!("{:?}", plan(&facts)) };
+        assert_eq!(pod, PodId::main(ordinal));
+        assert_eq!(facts.rollout.singleton.unwrap().record_before(Some(token)).trial, None);
+        world.stop(pod, 0);
+        world.run(2);
+    }
+    assert_eq!(world.queue[0].0, PodId::main(2));
+    assert!(matches!(plan(&shrinking(&world)), Decision::Act(Step::Admit { .. })));
+}
+
+#[test]
 fn a_bad_version_is_tried_once_in_one_pod_and_a_revert_does_not_touch_the_program() {
     for replicas in 2..=5 {
         for (version, problem, longest_outage) in [

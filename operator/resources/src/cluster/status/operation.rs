@@ -113,6 +113,7 @@ fn of_step(facts: &Facts, step: &Step, counts: &Counts<'_>) -> About {
         Step::Admit { .. } => (direction(facts, counts).unwrap_or(OperationType::ScaleUp), None),
         Step::Scrub { .. } => (OperationType::Repair, None),
         Step::ReplaceVolume { pod, .. } => (OperationType::Repair, Some(facts.name.pod(*pod))),
+        Step::Requeue { pod, .. } if !facts.is_wanted(*pod) => (OperationType::ScaleDown, None),
         Step::RestartPod { pod } | Step::Requeue { pod, .. } | Step::Transfer { pod, .. } => {
             (OperationType::Update, Some(facts.name.pod(*pod)))
         }
