@@ -35,8 +35,8 @@ WITHOUT_CAP_KILL = ("setpriv", "--bounding-set=-kill")
 
 
 class Election:
-    def __init__(self, site, members):
-        self.site, self.members, self.candidates = site, members, {}
+    def __init__(self, site, members, name="job"):
+        self.site, self.members, self.name, self.candidates = site, members, name, {}
         self.log, self.journal = site.folder / "runs", site.folder / "journal"
         for file in (self.log, self.journal, site.folder / "lock"):
             file.touch()
@@ -45,7 +45,7 @@ class Election:
 
     def command(self, name, program, *flags, members=None):
         endpoints = ",".join(member.url for member in members or self.members)
-        return [OUTRIGGER, "elect", "job", f"--endpoints={endpoints}", f"--value={name}", *flags, "--", *program]
+        return [OUTRIGGER, "elect", self.name, f"--endpoints={endpoints}", f"--value={name}", *flags, "--", *program]
 
     def join(self, name, script="exec sleep 600", *flags, members=None, prefix=(), env=None):
         start = f'cd "$0"; exec 9>lock; flock -n 9 || echo OVERLAP >>runs; echo {name} $$ $OUTRIGGER_FENCING_TOKEN >>runs; {script}'

@@ -8,6 +8,9 @@ import socket
 import ssl
 import subprocess
 import threading
+import time
+import urllib.error
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -99,6 +102,25 @@ def test_a_hold_outlasts_the_sidecar_and_ends_with_its_start(site):
     until("the short lease", lambda: ttls(members[0]) == [5, 5])
     members[2].process.kill()
     assert election.run(1)[0] == "b"
+
+
+@pytest.mark.parametrize("seconds", [pytest.param(13, marks=pytest.mark.gate), 100])
+def test_other_members_renew_a_short_lease_while_the_sidecar_restarts(site, seconds):
+    election, path = Election(site, members := site.members(3, found=True), "outrigger.dev/singleton"), site.folder / "s"
+    first = election.join("a", STUBBORN, f"--socket={path}", members=members[2:], env=container())
+    election.join("b", members=members[:1])
+    election.run(0)
+    direct(path, "ExpectRestart")
+    hook("ask", path, "hold")
+    members[2].process.kill()
+    assert ttls(members[0]) == [5, 10]
+    holds("the first run", lambda: election.is_running() and len(election.runs()) == 1, seconds)
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        urllib.request.urlopen(f"http://{members[0].host}:2381/singleton/lease/1/{'0' * 64}")
+    first.child.kill()
+    began = time.monotonic()
+    assert election.run(1)[0] == "b"
+    print(f"the standby has started after {time.monotonic() - began:.1f} s")
 
 
 def test_probes_apply_only_while_the_program_runs(site, election):

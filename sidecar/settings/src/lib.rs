@@ -7,6 +7,7 @@ pub mod memory;
 pub mod migrate;
 pub mod parse;
 pub mod pod;
+pub mod renewal;
 pub mod singleton;
 
 /// The default port for clients.

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::election::{Election, Entry, Found, Member as _};
-use super::state::{Leadership, Standing, State, Successor};
+use super::state::{HOLD, Leadership, Standing, State, Successor};
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -49,6 +49,8 @@ pub(super) struct Candidate<'a, E> {
     former_key: Option<String>,
     /// The TTL of the key's lease; `None` while a change of that lease has an unknown outcome.
     ttl: Option<Duration>,
+    /// The lease of a hold that relays can renew, and until when they may. The sidecar starts to serve some time after the hold's end.
+    relayed: Option<(i64, Duration)>,
     last_logged: String,
 }
 
@@ -65,6 +67,7 @@ impl<'a, E: Election> Candidate<'a, E> {
             base_ttl,
             key: None,
             ttl: None,
+            relayed: None,
             last_logged: String::new(),
         }
     }
@@ -84,6 +87,7 @@ impl<'a, E: Election> Candidate<'a, E> {
             }
             self.log_once(format!("retrying: {error}"));
             self.election.turn_from(&error);
+            self.renew_through_relay().await;
             // Each attempt with a wrong password costs the member a hash.
             sleep(if error.is_denied() { RETRY_AFTER * 10 } else { RETRY_AFTER }).await;
         }
@@ -97,6 +101,7 @@ impl<'a, E: Election> Candidate<'a, E> {
 
     /// Makes the next campaign start with a new key, and so with a new token.
     fn withdraw(&mut self) {
+        self.relayed = None;
         self.former_key = self.key.take().or_else(|| self.former_key.take());
         self.state.send_modify(|state| state.token = None);
     }
@@ -226,6 +231,14 @@ impl<'a, E: Election> Candidate<'a, E> {
                 expires: sent + ttl,
             }));
         }
+        if self.state.borrow().has_relays.is_none()
+            && self.state.borrow().wanted_ttl(self.now()) > self.base_ttl
+        {
+            // A search that is cut short must not be repeated, because the sidecar waits for the lease.
+            self.state.send_modify(|state| state.has_relays = Some(false));
+            let has_relays = self.election.find_relays(member, own.lease).await;
+            self.state.send_modify(|state| state.has_relays = Some(has_relays));
+        }
         let wanted = self.state.borrow().wanted_ttl(self.now());
         if self.ttl != Some(wanted) {
             return self.change_lease(member, &own, wanted).await;
@@ -247,7 +260,7 @@ impl<'a, E: Election> Candidate<'a, E> {
         let expires = self.now() + ttl;
         let lease = member.grant(ttl).await?;
         // From here on the key may have either lease, so the earlier expiry counts, and no renewal does.
-        self.ttl = None;
+        (self.ttl, self.relayed) = (None, None);
         self.set_expiry(|before| before.min(expires));
         // If this process froze after the write, the watchdog must already know the earlier deadline.
         let is_guarded = |state: &State| state.program.is_none_or(|program| program.guarded_until <= expires);
@@ -255,8 +268,25 @@ impl<'a, E: Election> Candidate<'a, E> {
         if member.update(own, self.entry(lease)).await? {
             self.ttl = Some(ttl);
             self.set_expiry(|_| expires);
+            let is_relayed = ttl > self.base_ttl && self.state.borrow().has_relays == Some(true);
+            self.relayed = is_relayed.then_some((lease, self.now() + HOLD));
         }
         Ok(())
+    }
+
+    /// So the lease of a hold can be short, and a standby does not wait long if this pod's node fails meanwhile.
+    async fn renew_through_relay(&mut self) {
+        let (Some((lease, until)), Some(ttl), sent) = (self.relayed, self.ttl, self.now()) else { return };
+        let is_due = |state: &State| {
+            state.keeps_running()
+                && state.leadership().is_some_and(|held| sent + ttl >= held.expires + self.base_ttl / 10)
+        };
+        if sent + ttl <= until
+            && is_due(&self.state.borrow())
+            && self.election.renew_through_relay(lease).await
+        {
+            self.set_expiry(|_| sent + ttl);
+        }
     }
 
     fn set_expiry(&self, change: impl FnOnce(Duration) -> Duration) {

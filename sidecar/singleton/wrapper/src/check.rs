@@ -66,7 +66,7 @@ async fn http(mut url: Url, headers: &[String]) -> Result<(), ProbeError> {
     Err(ProbeError::Redirects(MAX_REDIRECTS))
 }
 
-async fn get(url: &Url, headers: &[String]) -> Result<Response<Incoming>, ProbeError> {
+pub(super) async fn get(url: &Url, headers: &[String]) -> Result<Response<Incoming>, ProbeError> {
     let socket = TcpStream::connect(url.socket_addrs(|| None)?.as_slice()).await?;
     let stream = if url.scheme() == "https" {
         let connector = Connector::new(ServerTrust::SkipVerification, None)?.for_http1();

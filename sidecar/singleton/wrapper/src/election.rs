@@ -18,6 +18,12 @@ pub(super) trait Election {
     fn turn_from(&mut self, error: &ConnectError);
 
     fn has_several_members(&self) -> bool;
+
+    /// Looks for *relays*: other members that can renew the leader's lease while this one restarts. Returns whether there are enough.
+    async fn find_relays(&mut self, member: &Self::Member, lease: i64) -> bool;
+
+    /// Returns whether a relay has renewed the lease, and has found its key to be the leader's.
+    async fn renew_through_relay(&self, lease: i64) -> bool;
 }
 
 /// The election's keys and leases at one member. A request may hang, and one that fails may still be applied.

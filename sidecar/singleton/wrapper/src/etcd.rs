@@ -8,6 +8,7 @@ use futures::{StreamExt as _, TryFutureExt as _};
 use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints, first_answer, prefix_end};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
+use pb::cluster_client::ClusterClient;
 use pb::compare::{CompareTarget, TargetUnion};
 use pb::kv_client::KvClient;
 use pb::lease_client::LeaseClient;
@@ -20,12 +21,14 @@ use tonic::Status;
 
 use super::election::{Election, Entry, Found, Member};
 use super::error::WrapperError;
+use super::relays::Relays;
 
 pub(super) struct Etcd {
     election: String,
     /// The first is in use.
     endpoints: Vec<Endpoints>,
     timeout: Duration,
+    relays: Relays,
 }
 
 impl Etcd {
@@ -36,7 +39,7 @@ impl Etcd {
         if endpoints.is_empty() {
             return Err(WrapperError::NoClientPort);
         }
-        Ok(Self { election: election.to_owned(), endpoints, timeout })
+        Ok(Self { election: election.to_owned(), endpoints, timeout, relays: Relays::default() })
     }
 }
 
@@ -59,6 +62,18 @@ impl Election for Etcd {
 
     fn has_several_members(&self) -> bool {
         self.endpoints.len() > 1
+    }
+
+    async fn find_relays(&mut self, member: &Connection, lease: i64) -> bool {
+        let list =
+            ClusterClient::new(member.channel.clone()).member_list(pb::MemberListRequest::default()).await;
+        let list = list.map(tonic::Response::into_inner).unwrap_or_default();
+        self.relays = Relays::find(&list, lease, self.timeout / 2).await;
+        self.relays.exist()
+    }
+
+    async fn renew_through_relay(&self, lease: i64) -> bool {
+        self.relays.renew(lease, self.timeout).await
     }
 }
 

@@ -22,6 +22,7 @@ mod preflight;
 mod probes;
 mod processes;
 mod program;
+mod relays;
 mod run;
 mod signals;
 mod state;

@@ -13,7 +13,8 @@ use super::probes::Kind;
 use super::seconds;
 use crate::options::Request;
 
-/// The TTL during a *hold*: a planned restart of the sidecar, during which no lease can be renewed. It includes an image pull.
+/// The longest *hold*: a planned restart of the sidecar, including an image pull. Without relays, no lease can be renewed meanwhile, so
+/// this is the TTL too.
 pub(super) const HOLD: Duration = Duration::from_secs(120);
 /// The grace period outside a pod.
 const GRACE: Duration = Duration::from_secs(10);
@@ -98,6 +99,8 @@ pub(super) struct State {
     pub(super) requeued: Option<i64>,
     /// When the kubelet began to stop the sidecar or this container.
     pub(super) shutdown_at: Option<Duration>,
+    /// Whether other members can renew the lease during this hold; `None` until they were looked for.
+    pub(super) has_relays: Option<bool>,
     restart_expected_until: Duration,
     held_until: Duration,
 }
@@ -116,6 +119,7 @@ impl State {
             is_stopping: false,
             requeued: None,
             shutdown_at: None,
+            has_relays: None,
             restart_expected_until: Duration::ZERO,
             held_until: Duration::ZERO,
         }
@@ -139,8 +143,17 @@ impl State {
     }
 
     pub(super) fn wanted_ttl(&self, now: Duration) -> Duration {
-        let is_held = now < self.held_until && self.program.is_some_and(|program| !program.is_ending);
-        if is_held && !self.is_stopping { self.ttl.max(HOLD) } else { self.ttl }
+        let long = self.ttl.max(HOLD);
+        match self.has_relays {
+            _ if now >= self.held_until || !self.keeps_running() => self.ttl,
+            Some(true) => long.min(2 * self.ttl),
+            Some(false) | None => long,
+        }
+    }
+
+    /// Whether the program runs, and is not being stopped.
+    pub(super) fn keeps_running(&self) -> bool {
+        self.program.is_some_and(|program| !program.is_ending) && !self.is_stopping
     }
 
     /// Whether the longer lease of a hold is wanted and not confirmed yet.
@@ -221,7 +234,7 @@ impl State {
             Request::Hold => {
                 // The kubelet runs the same hook when the pod is deleted. Only the operator knows that the sidecar will be back.
                 if now < self.restart_expected_until {
-                    self.held_until = now + HOLD;
+                    (self.held_until, self.has_relays) = (now + HOLD, None);
                     return Response::Run;
                 }
                 self.shutdown_at.get_or_insert(now);

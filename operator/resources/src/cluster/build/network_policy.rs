@@ -51,8 +51,9 @@ fn peer_port(blueprint: Blueprint<'_>) -> NetworkPolicyIngressRule {
         },
     ]);
     let mut ports = vec![range("TCP", PEER_PORT, PEER_PORT)];
-    // The operator probes the sidecars that the kubelet does not probe.
-    ports.extend(blueprint.ready_voters.map(|_| range("TCP", HTTP_PORT, HTTP_PORT)));
+    // The operator probes the sidecars that the kubelet does not probe, and a singleton renews its lease there during a sidecar update.
+    let needs_http = blueprint.ready_voters.is_some() || blueprint.wanted.singleton.is_some();
+    ports.extend(needs_http.then(|| range("TCP", HTTP_PORT, HTTP_PORT)));
     NetworkPolicyIngressRule { from: Some(from), ports: Some(ports) }
 }
 

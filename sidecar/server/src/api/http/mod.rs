@@ -7,6 +7,7 @@ mod guard;
 mod health;
 mod metadata;
 mod redact;
+mod renewal;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -118,6 +119,7 @@ fn router(shared: Shared) -> Router {
         .route("/readyz", get(health::readyz))
         .route("/appz", get(health::appz))
         .route("/metrics", get(metrics))
+        .route(&format!("{}/{{nonce}}/{{proof}}", outrigger_settings::renewal::PATH), get(renewal::renew))
         .merge(cluster_routes().route_layer(guard).route_layer(audit))
         .with_state(shared)
 }

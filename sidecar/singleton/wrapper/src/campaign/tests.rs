@@ -296,3 +296,29 @@ async fn a_former_leader_awaits_a_successor_only_while_there_is_a_candidate_and_
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn relays_keep_a_short_lease_for_as_long_as_a_hold_may_last_and_only_while_they_respond() {
+    for is_cut_off in [false, true] {
+        let (link, state) = (Link::default(), shared());
+        link.has_relays.set(true);
+        let mut candidate = join(&link, "a", &state).await;
+        begin_hold(&state);
+        run_until(&mut candidate, |state| !state.awaits_hold(now())).await;
+        let began = now();
+        link.fault.set(Fault::Stall);
+        run_for(&mut candidate, Duration::from_secs(50)).await;
+        // The sidecar's container has started, but its member does not serve yet.
+        end_hold(&state);
+        run_for(&mut candidate, Duration::from_secs(50)).await;
+        let expiry = link.cluster().expiry();
+        assert!(
+            held(&state).expires > now() + TTL && held(&state).expires <= expiry && expiry <= now() + 2 * TTL
+        );
+
+        link.has_relays.set(!is_cut_off);
+        let last = if is_cut_off { held(&state).expires } else { began + HOLD };
+        run_for(&mut candidate, HOLD).await;
+        assert!(held(&state).expires <= last && link.cluster().keys.is_empty(), "{is_cut_off}");
+    }
+}

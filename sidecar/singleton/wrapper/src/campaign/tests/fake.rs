@@ -67,11 +67,13 @@ pub(super) enum Fault {
 pub(super) struct Link {
     cluster: Rc<RefCell<Cluster>>,
     pub(super) fault: Rc<Cell<Fault>>,
+    /// Other members can be reached, whatever the fault is.
+    pub(super) has_relays: Rc<Cell<bool>>,
 }
 
 impl Link {
     pub(super) fn another(&self) -> Self {
-        Self { cluster: Rc::clone(&self.cluster), fault: Rc::default() }
+        Self { cluster: Rc::clone(&self.cluster), ..Self::default() }
     }
 
     /// The cluster, without the leases that have expired and their keys.
@@ -109,6 +111,14 @@ impl Election for Link {
 
     fn has_several_members(&self) -> bool {
         true
+    }
+
+    async fn find_relays(&mut self, _: &Self, _: i64) -> bool {
+        self.has_relays.get()
+    }
+
+    async fn renew_through_relay(&self, lease: i64) -> bool {
+        self.has_relays.get() && self.another().keep_alive(lease).await.unwrap()
     }
 }
 
