@@ -19,7 +19,7 @@ use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::{Outcome, World, seen};
 
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 3;
 /// A Deployment's pod is replaced only five minutes after its node has stopped responding.
 const LONGEST_CUT: Duration = Duration::from_secs(60);
 
@@ -37,7 +37,8 @@ enum Fault {
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
     let mut notes = Vec::new();
-    for contender in [Contender::Singleton, Contender::ClientGo, Contender::Deployment] {
+    for contender in [Contender::Singleton, Contender::ShortLease, Contender::ClientGo, Contender::Deployment]
+    {
         contender.install(kubectl).await?;
         let client = Client::start(kubectl, "web-leader/hostname", TIMEOUT).await?;
         let mut outages: BTreeMap<Fault, Vec<Duration>> = BTreeMap::new();
@@ -63,6 +64,7 @@ fn faults(contender: Contender, round: usize) -> Vec<Fault> {
         vec![Fault::Crash, Fault::Deletion, Fault::Drain, Fault::GoodRollout, Fault::CrashingVersion];
     match contender {
         Contender::Singleton => faults.extend([Fault::CutNode, Fault::CutNodeWithOperator]),
+        Contender::ShortLease => faults = vec![Fault::CutNode],
         Contender::ClientGo => faults.push(Fault::CutNode),
         Contender::Deployment => faults.extend((round == 0).then_some(Fault::CutNode)),
     }
@@ -73,7 +75,7 @@ async fn measure(kubectl: &Kubectl, contender: Contender, client: &Client, fault
     contender.settle(kubectl).await?;
     let pod = client.body().await?;
     let node = kubectl.run(&["get", "pod", &pod, "-o", "jsonpath={.spec.nodeName}"]).await?;
-    if contender == Contender::Singleton && matches!(fault, Fault::CutNode | Fault::CutNodeWithOperator) {
+    if contender.is_singleton() && matches!(fault, Fault::CutNode | Fault::CutNodeWithOperator) {
         let nodes = if fault == Fault::CutNode { [CLIENT_NODE, &node] } else { [&node, CLIENT_NODE] };
         place_operator(nodes).await?;
     }

@@ -19,6 +19,8 @@ const BAD_VERSION_FOR: Duration = Duration::from_secs(15);
 pub(super) enum Contender {
     /// Two pods and an arbiter.
     Singleton,
+    /// The same with the shortest TTL, and an election timeout to match.
+    ShortLease,
     /// Two pods under the `elector` of tests/cluster/modules/provisioner.
     ClientGo,
     /// One replica with a readiness probe, and the default rolling update, which runs two copies for a moment.
@@ -26,6 +28,10 @@ pub(super) enum Contender {
 }
 
 impl Contender {
+    pub(super) fn is_singleton(self) -> bool {
+        matches!(self, Self::Singleton | Self::ShortLease)
+    }
+
     pub(super) async fn install(self, kubectl: &Kubectl) -> Result<()> {
         if self == Self::ClientGo {
             let role = [
@@ -39,7 +45,7 @@ impl Contender {
             let account = format!("--serviceaccount={}:default", kubectl.namespace());
             kubectl.run(&["create", "rolebinding", "elector", "--role=elector", &account]).await?;
         }
-        if self != Self::Singleton {
+        if !self.is_singleton() {
             let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 8080}]});
             let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web-leader"}, "spec": spec});
             kubectl.apply(&service.to_string()).await?;
@@ -59,12 +65,19 @@ impl Contender {
     pub(super) async fn deploy(self, kubectl: &Kubectl, command: &str) -> Result<()> {
         let template = self.template(kubectl, command);
         let metadata = json!({"name": "web"});
-        let manifest = if self == Self::Singleton {
+        let manifest = if self.is_singleton() {
             let arbiter =
                 json!({"template": {"spec": {"nodeSelector": {"kubernetes.io/hostname": CLIENT_NODE}}}});
+            let (singleton, consensus) = if self == Self::ShortLease {
+                let consensus =
+                    json!({"quota": "64Mi", "electionTimeout": "400ms", "heartbeatInterval": "50ms"});
+                (json!({"container": "app", "ttlSeconds": 2}), consensus)
+            } else {
+                (json!({"container": "app"}), json!({"quota": "64Mi"}))
+            };
             let spec = json!({
-                "replicas": 2, "arbiter": arbiter, "singleton": {"container": "app"}, "access": {"scope": "Pod"},
-                "consensus": {"quota": "64Mi"}, "storage": {"size": "1Gi"}, "template": template,
+                "replicas": 2, "arbiter": arbiter, "singleton": singleton, "access": {"scope": "Pod"},
+                "consensus": consensus, "storage": {"size": "1Gi"}, "template": template,
             });
             json!({"apiVersion": "outrigger.dev/v1alpha1", "kind": "RaftCluster", "metadata": metadata, "spec": spec})
         } else {
@@ -102,7 +115,7 @@ impl Contender {
 
     /// Waits until all pods are up to date and ready.
     pub(super) async fn settle(self, kubectl: &Kubectl) -> Result<()> {
-        if self == Self::Singleton {
+        if self.is_singleton() {
             return active_pod(&subject(kubectl)).await.map(drop);
         }
         kubectl.run(&["rollout", "status", "deployment/web", "--timeout=180s"]).await.map(drop)
@@ -110,7 +123,7 @@ impl Contender {
 
     /// Waits until a version that crashes has had its effect.
     pub(super) async fn give_up(self, kubectl: &Kubectl) -> Result<()> {
-        if self == Self::Singleton {
+        if self.is_singleton() {
             return subject(kubectl).told("Stalled").await.map(drop);
         }
         tokio::time::sleep(BAD_VERSION_FOR).await;
