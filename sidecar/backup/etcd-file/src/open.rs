@@ -1,10 +1,12 @@
-//! Opens a snapshot file: decompresses it if necessary, verifies its checksum, and gives access to its buckets.
+//! Opens a snapshot file: decompresses it if necessary, gives access to its buckets, and verifies its checksum.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::thread;
 use std::time::Instant;
 
 use outrigger_bolt::{ReadAt, Reader};
@@ -21,7 +23,7 @@ const LOG_TARGET: &str = "outrigger_sidecar::etcd_file::open";
 /// The first bytes of a file that age has encrypted. Importing them from `outrigger-backup` would make the server wait for that crate.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 
-/// A bbolt file whose checksum, if it has one, is correct.
+/// A bbolt file. The first pass over it must be [`Opened::verified`].
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
     pub(super) path: &'a Path,
@@ -31,6 +33,8 @@ pub(super) struct Opened<'a> {
     /// The length after decompression; `None` if the file is not compressed.
     pub(super) unpacked_bytes: Option<u64>,
     pub(super) has_checksum: bool,
+    /// The length that the checksum covers; `None` if there is none, or it is known to be right.
+    unverified_bytes: Option<u64>,
 }
 
 impl<'a> Opened<'a> {
@@ -59,11 +63,26 @@ impl<'a> Opened<'a> {
         let length = unpacked_bytes.unwrap_or(bytes);
         let has_checksum = length % SECTOR_BYTES == CHECKSUM_BYTES;
         // A file of pages alone is a multiple of them: anything else was cut.
-        let is_cut = !has_checksum && length % SECTOR_BYTES != 0;
-        if is_cut || (has_checksum && !is_whole(&mut file, length - CHECKSUM_BYTES).map_err(failed)?) {
+        if !has_checksum && length % SECTOR_BYTES != 0 {
             return Err(FileError::Checksum { path: path.to_owned() });
         }
-        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes, has_checksum })
+        let unverified_bytes = has_checksum.then(|| length - CHECKSUM_BYTES);
+        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes, has_checksum, unverified_bytes })
+    }
+
+    /// Runs `pass` while another thread verifies the checksum. A wrong checksum overrides the pass's result.
+    pub(super) fn verified<T>(&self, pass: impl FnOnce() -> Result<T, Problem>) -> Result<T, FileError> {
+        let failed = |source| FileError::Io { path: self.path.to_owned(), source };
+        let (file, length) = (&self.file.file, self.unverified_bytes);
+        thread::scope(|scope| {
+            let check = move || length.map_or(Ok(true), |length| is_whole(file, length));
+            let check = thread::Builder::new().spawn_scoped(scope, check).map_err(failed)?;
+            let found = pass();
+            if !check.join().unwrap_or_else(|panic| resume_unwind(panic)).map_err(failed)? {
+                return Err(FileError::Checksum { path: self.path.to_owned() });
+            }
+            found.map_err(|problem| problem.at(self.path))
+        })
     }
 
     /// Opens a file that this process has just saved. Saving read it back for its checksum, which is not computed again.
@@ -71,7 +90,14 @@ impl<'a> Opened<'a> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
         let file = File::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
-        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes: None, has_checksum: true })
+        Ok(Self {
+            path,
+            file: Source::new(file),
+            bytes,
+            unpacked_bytes: None,
+            has_checksum: true,
+            unverified_bytes: None,
+        })
     }
 
     /// Makes the file writable, so that [`Buckets::consuming`] can free its pages.
@@ -131,9 +157,10 @@ impl ReadAt for Source {
     }
 }
 
-fn is_whole(file: &mut File, length: u64) -> io::Result<bool> {
+/// Only this uses the file's position: pages are read at their offsets.
+fn is_whole(mut file: &File, length: u64) -> io::Result<bool> {
     file.rewind()?;
-    let checksum = super::checksum(Read::by_ref(file).take(length))?;
+    let checksum = super::checksum(file.take(length))?;
     let mut expected = Vec::new();
     file.seek(SeekFrom::Start(length))?;
     file.read_to_end(&mut expected)?;

@@ -274,7 +274,7 @@ fn first_revision(path: &Path, found: &Found, bump: Option<i64>) -> Result<i64, 
 /// Runs every check of a restore without keeping keys, values or application state.
 fn verify(opened: &Opened<'_>, quota_bytes: u64) -> Result<(Found, LiveKeys), FileError> {
     let path = opened.path;
-    let (found, live, extras) = scan(opened).map_err(|problem| problem.at(path))?;
+    let (found, live, extras) = opened.verified(|| scan(opened))?;
     // This program always writes a checksum. An etcd that was restored from its file keeps the stamp `taken`, and adds its own members.
     if !found.has_checksum && found.taken.is_some() && !extras.has_members {
         return Err(FileError::Checksum { path: path.to_owned() });
