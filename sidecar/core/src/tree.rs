@@ -288,6 +288,11 @@ impl<T: Clone + Ord, G: Guide<T>> Tree<T, G> {
     /// As [`Tree::remove`], with the help of the guides.
     pub(crate) fn take(&mut self, sought: &G::Sought) -> Option<T> {
         self.find(sought)?;
+        self.take_expected(sought)
+    }
+
+    /// As [`Tree::take`], with one search instead of two. It copies shared nodes even if the entry is missing.
+    pub(crate) fn take_expected(&mut self, sought: &G::Sought) -> Option<T> {
         self.remove_found(|node| node.search(sought))
     }
 
@@ -416,7 +421,7 @@ impl<T: Clone + Ord, G: Guide<T>> Node<T, G> {
         Self { guide: G::of(&entries), entries, children, count }
     }
 
-    /// Removes an entry that is known to be here or below.
+    /// Removes an entry from here or below.
     fn remove(this: &mut Arc<Self>, search: &impl Fn(&Self) -> Result<usize, usize>) -> Option<T> {
         let node = Arc::make_mut(this);
         let removed = match search(node) {

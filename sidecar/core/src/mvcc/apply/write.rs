@@ -56,7 +56,7 @@ impl View {
 
     /// Removes a key from the living ones, and gives back its row.
     fn bury(&mut self, tombstone: &Row) -> Option<Row> {
-        let living = self.current.take(tombstone.key());
+        let living = self.current.take_expected(tombstone.key());
         let before = living.map(|Living { row }| {
             let mut history = take_history(&mut self.replaced, tombstone.key());
             retire(&mut history, &mut self.size, &row, tombstone.mark());

@@ -116,7 +116,8 @@ mod tests {
             assert_eq!(tree.find(key), set.get(key));
             assert_eq!(tree.find_mut(key).map(|found| &*found), set.get(key));
             if *op == 0 {
-                assert_eq!(tree.take(key).is_some(), set.remove(key));
+                let taken = if key.len() % 2 == 0 { tree.take(key) } else { tree.take_expected(key) };
+                assert_eq!((taken.is_some(), tree.len()), (set.remove(key), set.len()));
             } else {
                 assert_eq!(tree.insert(key.clone()).is_none(), set.insert(key.clone()));
             }
