@@ -306,13 +306,27 @@ impl View {
         merged.flatten()
     }
 
-    /// How many rows [`View::rows_between`] gives; at the newest revision, they are counted without being looked at.
+    /// How many rows [`View::rows_between`] gives.
+    ///
+    /// Each page of a listing asks this at the first page's revision, so it reads only the writes since, unless the span has fewer keys.
     pub(in crate::mvcc) fn count_at(&self, span: Span<'_>, at: i64) -> usize {
+        let living = rank_of(&self.current, span).len();
         if at >= self.revision {
-            rank_of(&self.current, span).len()
-        } else {
-            self.rows_between(span, at).count()
+            return living;
         }
+        let since = Mark::start_of(at + 1);
+        let writes = self.log.len() - self.log.rank(|logged| logged.0.mark() < since);
+        if writes > self.rows_looked_at(span, at) {
+            return self.rows_between(span, at).count();
+        }
+        let is_newest = |row: &&Row| {
+            let newest = self.row(row.key()).or_else(|| Some(&self.gone.find(row.key())?.row));
+            newest.is_some_and(|newest| newest.mark() == row.mark())
+        };
+        let changed = self.log_from(since).filter(|row| span.contains(row.key())).filter(is_newest);
+        changed.fold(living, |count, row| {
+            count + usize::from(self.row_at(row.key(), at).is_some()) - usize::from(!row.is_tombstone())
+        })
     }
 
     /// How many keys [`View::rows_between`] looks at, with those that were deleted since.

@@ -13,6 +13,27 @@ fn store() -> KeySpace {
 }
 
 #[test]
+fn a_count_at_a_past_revision_is_that_of_its_keys_however_they_changed_since() {
+    let mut store = KeySpace::default();
+    for number in 0..100 {
+        store.put(&format!("k{number:02}"), "");
+    }
+    for key in ["k10", "k10", "k10x", "k20x", "other"] {
+        store.put(key, "changed");
+    }
+    for key in ["k20", "k20x", "k30"] {
+        store.ok(KvOp::DeleteRange(delete(key, "")));
+    }
+    store.put("k30", "again");
+    let view = store.now();
+    for revision in 1..=view.revision().0 {
+        let listed = view.range(&Range { revision, ..get("k", "l") }).unwrap();
+        assert_eq!(listed.count, listed.kvs.len() as i64, "at {revision}");
+    }
+    assert_eq!(view.range(&Range { revision: 101, limit: 1, ..get("k", "l") }).unwrap().count, 100);
+}
+
+#[test]
 fn empty_store_is_at_revision_one() {
     let view = KeySpace::default().now();
     assert_eq!((view.revision(), view.compacted_revision(), view.len()), (Revision(1), Revision(0), 0));
