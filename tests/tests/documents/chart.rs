@@ -31,8 +31,7 @@ fn the_chart_shows_the_figures_of_the_benchmarks_page() -> Result<()> {
 
 #[test]
 fn the_chart_skips_the_column_of_a_previous_release() -> Result<()> {
-    let row =
-        "| put, 64 clients * | requests/s | 111 (1–999) | 222 (1–999) | 333 (1–999) | 3.00× | 1.50× | ↑ |";
+    let row = "| put with tonic, 64 clients * | requests/s | 111 (1–999) | 222 (1–999) | 333 (1–999) | 3.00× | 1.50× | ↑ |";
     let chart = draw(&format!("{row}\n{}", repository::read(PAGE)?))?;
     ensure!(chart.contains(">111 etcd<") && chart.contains(">333 Outrigger<"), "{chart}");
     Ok(())
