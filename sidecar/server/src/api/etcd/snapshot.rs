@@ -22,8 +22,10 @@ use crate::api::refusals::unreadable_code;
 use crate::etcd_file::{CHECKSUM_BYTES, STORAGE_VERSION};
 use crate::handle::lifecycle_commands::{self, LifecycleCommand, LifecycleRefusal, SnapshotFile};
 
-/// Blobs that wait for the client.
-const BLOBS_AHEAD: usize = 2;
+/// As etcd's.
+const BLOB_BYTES: usize = 32 << 10;
+/// Blobs that wait for the client: each one alone would be a hand-over between two threads.
+const BLOBS_AHEAD: usize = 8;
 
 impl ClientContext {
     /// Takes a fresh snapshot and begins to send it.
@@ -84,7 +86,11 @@ impl Blobs {
     fn write(&mut self, file: SnapshotFile) -> Result<(), Status> {
         let SnapshotFile { total_bytes, mut chunks } = file;
         while let Some(chunk) = chunks.blocking_recv() {
-            self.send(chunk.map_err(|error| unreadable(&error.to_string()))?, total_bytes)?;
+            let mut chunk = chunk.map_err(|error| unreadable(&error.to_string()))?;
+            while !chunk.is_empty() {
+                let blob = chunk.split_to(BLOB_BYTES.min(chunk.len()));
+                self.send(blob, total_bytes)?;
+            }
         }
         if self.sent == total_bytes { Ok(()) } else { Err(unreadable("it ended early")) }
     }
@@ -127,10 +133,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_pauses_for_too_long_gets_an_error_after_the_blobs() {
-        let (file, chunks) = mpsc::channel(8);
-        for _ in 0..8 {
-            file.send(Ok(vec![7; 1 << 17].into())).await.unwrap();
-        }
+        let (file, chunks) = mpsc::channel(1);
+        file.send(Ok(vec![7; 1 << 20].into())).await.unwrap();
         let responses = responses(SnapshotFile { total_bytes: 1 << 20, chunks });
         while !file.is_closed() {
             tokio::time::advance(Duration::from_secs(1)).await;
@@ -142,11 +146,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_comes_in_blobs_that_tell_what_is_left() {
-        for bytes in [1, 512, 256 << 10, 300_000] {
+        for bytes in [1, 512, BLOB_BYTES, 300_000] {
             let answers: Vec<_> = answers(bytes, 0).await.into_iter().map(Result::unwrap).collect();
             let mut sent = 0;
             for answer in answers {
-                assert!(answer.blob.iter().all(|byte| *byte == 7));
+                assert!(answer.blob.len() <= BLOB_BYTES && answer.blob.iter().all(|byte| *byte == 7));
                 sent += answer.blob.len();
                 assert_eq!(answer.remaining_bytes, (bytes as u64).saturating_sub(32 + sent as u64));
             }
