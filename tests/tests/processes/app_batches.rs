@@ -195,7 +195,8 @@ async fn streams_and_their_proposals_are_limited_and_end_with_the_member() -> Re
     Ok(())
 }
 
-/// Writes a log entry, and returns its index. The status lags by up to a tick, but its index is as new as its metadata.
+/// Writes a log entry, and returns its index. The status lags by up to a tick, but its commit index is as new as its metadata.
+/// Its applied index is not, because the applier reports that later.
 async fn mark(cluster: &Cluster, key: &str) -> Result<u64> {
     let admin = cluster.member(0)?.admin()?;
     let key = key.to_owned();
@@ -203,7 +204,7 @@ async fn mark(cluster: &Cluster, key: &str) -> Result<u64> {
     let read =
         async || anyhow::Ok(admin.clone().get_metadata(v1::GetMetadataRequest { key: key.clone() }).await?);
     wait::until_ok("the mark in the status", STEP, read).await?;
-    Ok(cluster.status(0).await?.applied_index)
+    Ok(cluster.status(0).await?.commit_index)
 }
 
 #[tokio::test]
