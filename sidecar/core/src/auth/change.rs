@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::command::{AuthOp, Credentials, RolePermission, Token, UserRole, is_password_hash};
+use super::permissions::Permissions;
 use super::refusal::AuthRefusal;
 use super::state::{
     Auth, MAX_AUTH_BYTES, MAX_GRANTS, MAX_NAME_BYTES, MAX_ROLES, MAX_USERS, ROOT, Role, Usage, User,
@@ -136,7 +137,7 @@ impl Auth {
     fn add_role(&mut self, name: &str) -> Outcome {
         require(!name.is_empty(), AuthRefusal::RoleEmpty)?;
         require(self.role(name).is_none(), AuthRefusal::RoleExists)?;
-        self.put_role(Role::new(name.into(), Vec::new()))
+        self.put_role(Role::new(name.into(), Permissions::default()))
     }
 
     fn delete_role(&mut self, name: &str) -> Outcome {
@@ -156,19 +157,15 @@ impl Auth {
         let granted = grant.permission.as_ref().ok_or(AuthRefusal::PermissionNotGiven)?;
         require(granted.has_valid_range(), AuthRefusal::InvalidManagement)?;
         let role = self.role(&grant.role).ok_or(AuthRefusal::RoleNotFound)?;
-        let replaced = role.permissions().position(|held| held.has_range_of(granted));
-        let mut permissions = role.without(granted).permissions;
-        let at = replaced.unwrap_or_else(|| permissions.partition_point(|held| held.key <= granted.key));
-        permissions.insert(at, granted.clone());
+        let mut permissions = role.permissions.clone();
+        permissions.grant(granted.clone());
         self.put_role(Role::new(Arc::clone(&role.name), permissions))
     }
 
     fn revoke_permission(&mut self, grant: &RolePermission) -> Outcome {
         let revoked = grant.permission.as_ref().ok_or(AuthRefusal::PermissionNotGiven)?;
         let role = self.role(&grant.role).ok_or(AuthRefusal::RoleNotFound)?;
-        let changed = role.without(revoked);
-        require(changed.permissions.len() < role.permissions.len(), AuthRefusal::PermissionNotGranted)?;
-        self.put_role(changed)
+        self.put_role(role.without(revoked).ok_or(AuthRefusal::PermissionNotGranted)?)
     }
 
     /// Adds or replaces a user, within the limits.

@@ -57,6 +57,11 @@ impl<K: Clone + Ord, V: Clone> Map<K, V> {
         self.0.iter().map(|entry| &entry.value)
     }
 
+    /// The entries in order, from the first whose key is not below `start`.
+    pub(super) fn iter_from(&self, start: &K) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
+        self.0.iter_from(|entry| entry.key < *start).map(|entry| (&entry.key, &entry.value))
+    }
+
     pub(super) fn insert(&mut self, key: K, value: V) {
         self.0.insert(Entry { key, value });
     }

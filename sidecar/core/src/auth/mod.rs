@@ -7,6 +7,7 @@ mod change;
 mod check;
 mod command;
 mod map;
+mod permissions;
 mod ranges;
 mod records;
 mod refusal;

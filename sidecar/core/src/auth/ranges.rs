@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::command::{Permission, PermissionKind};
+use super::permissions::Permissions;
 
 /// The range end that means "no end".
 const NO_END: &[u8] = &[0];
@@ -46,10 +47,6 @@ impl Permission {
         !self.key.is_empty() && (self.end.is_empty() || self.end == NO_END || self.key < self.end)
     }
 
-    pub(super) fn has_range_of(&self, other: &Self) -> bool {
-        self.key == other.key && self.end == other.end
-    }
-
     fn allows(&self, access: Access) -> bool {
         match PermissionKind::from_i32(self.kind) {
             Some(PermissionKind::Read) => access == Access::Read,
@@ -75,8 +72,8 @@ impl Permission {
 pub(super) struct Ranges(Vec<(Bytes, End)>);
 
 impl Ranges {
-    /// Merges the permissions that allow `access`. They must be sorted by key.
-    pub(super) fn merge(permissions: &[Permission], access: Access) -> Self {
+    /// Merges the permissions that allow `access`.
+    pub(super) fn merge(permissions: &Permissions, access: Access) -> Self {
         let mut ranges: Vec<(Bytes, End)> = Vec::new();
         // A snapshot of an old etcd may hold invalid ranges.
         for permission in permissions.iter().filter(|one| one.allows(access) && one.has_valid_range()) {

@@ -1,6 +1,7 @@
 //! The auth state as a flat list of small records, for snapshots, the digest and imports.
 
 use super::command::{Credentials, Permission};
+use super::permissions::Permissions;
 use super::refusal::AuthRefusal;
 use super::state::{Auth, Role, User};
 
@@ -132,7 +133,7 @@ impl AuthLoader {
             (AuthRecord::UserRole(role), Some(Open::User(user))) => user.roles.push(role.into()),
             (AuthRecord::Role(name), _) if self.has_state => {
                 self.close()?;
-                self.open = Some(Open::Role(Role::new(name.into(), Vec::new())));
+                self.open = Some(Open::Role(Role::new(name.into(), Permissions::default())));
             }
             (AuthRecord::User(StoredUser { credentials, password_revision }), _) if self.has_state => {
                 self.close()?;
@@ -164,8 +165,7 @@ impl AuthLoader {
         let auth = &mut self.auth;
         match self.open.take() {
             None => Ok(()),
-            Some(Open::Role(mut role)) if !role.name.is_empty() && auth.role(&role.name).is_none() => {
-                role.permissions.sort_by(|one, other| one.key.cmp(&other.key));
+            Some(Open::Role(role)) if !role.name.is_empty() && auth.role(&role.name).is_none() => {
                 Ok(auth.put_role(role)?)
             }
             Some(Open::User(mut user))

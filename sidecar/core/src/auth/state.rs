@@ -8,6 +8,7 @@ use outrigger_mutants::mutant;
 
 use super::command::{Permission, Token};
 use super::map::Map;
+use super::permissions::Permissions;
 use super::ranges::{Access, Ranges};
 use super::tokens::Tokens;
 
@@ -204,14 +205,13 @@ impl User {
 #[derive(Debug)]
 pub struct Role {
     pub(super) name: Arc<str>,
-    /// Sorted by key, then in the order in which they were granted, as etcd lists them.
-    pub(super) permissions: Vec<Permission>,
+    pub(super) permissions: Permissions,
     /// The readable and the writable ranges. They are merged on first use, so a series of grants does not merge them each time.
     merged: OnceLock<[Ranges; 2]>,
 }
 
 impl Role {
-    pub(super) const fn new(name: Arc<str>, permissions: Vec<Permission>) -> Self {
+    pub(super) const fn new(name: Arc<str>, permissions: Permissions) -> Self {
         Self { name, permissions, merged: OnceLock::new() }
     }
 
@@ -226,11 +226,11 @@ impl Role {
         self.permissions.iter()
     }
 
-    /// The same role without its permissions on the range of `revoked`.
-    pub(super) fn without(&self, revoked: &Permission) -> Self {
-        let kept = self.permissions().filter(|held| !held.has_range_of(revoked)).cloned().collect();
-        let role = Self::new(Arc::clone(&self.name), kept);
-        if mutant!(RevokedRangeCached) { Self { merged: self.merged.clone(), ..role } } else { role }
+    /// The same role without its permissions on the range of `revoked`; `None` if it has none.
+    pub(super) fn without(&self, revoked: &Permission) -> Option<Self> {
+        let mut kept = self.permissions.clone();
+        let role = kept.revoke(revoked).then(|| Self::new(Arc::clone(&self.name), kept))?;
+        Some(if mutant!(RevokedRangeCached) { Self { merged: self.merged.clone(), ..role } } else { role })
     }
 
     pub(super) fn ranges(&self, access: Access) -> &Ranges {
@@ -243,7 +243,6 @@ impl Role {
     }
 
     pub(super) fn usage(&self) -> Usage {
-        let keys_bytes: usize = self.permissions().map(|held| held.key.len() + held.end.len()).sum();
-        Usage { grants: self.permissions.len(), bytes: self.name.len() + keys_bytes }
+        Usage { grants: self.permissions.len(), bytes: self.name.len() + self.permissions.bytes() }
     }
 }

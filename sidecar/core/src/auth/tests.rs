@@ -142,6 +142,41 @@ fn a_grant_replaces_the_permission_on_the_same_range_in_place() {
 }
 
 #[test]
+fn loaded_permissions_are_sorted_by_key_and_may_share_a_range() {
+    let permission = |kind, key: &'static str, end: &'static str| {
+        AuthRecord::Permission(Permission { kind, key: key.into(), end: end.into() })
+    };
+    let head =
+        [AuthRecord::State(StoredState { is_enabled: false, revision: 2 }), AuthRecord::Role("one".into())];
+    let (first, other, second) = (permission(0, "b", "d"), permission(0, "b", "c"), permission(1, "b", "d"));
+    let lowest = permission(0, "a", "");
+    let stored = [&first, &other, &lowest, &second].map(Clone::clone);
+    let loaded = reloaded(head.into_iter().chain(stored)).unwrap();
+    for (line, expected) in [
+        ("add-user a", vec![&lowest, &first, &other, &second]),
+        ("grant one w b d", vec![&lowest, &second, &other]),
+        ("revoke one r b d", vec![&lowest, &other]),
+    ] {
+        let mut auth = loaded.clone();
+        auth.apply(&op(line)).unwrap();
+        let listed = auth.role("one").unwrap().permissions().cloned().map(AuthRecord::Permission);
+        assert_eq!(listed.collect::<Vec<_>>().iter().collect::<Vec<_>>(), expected, "{line}");
+        assert_eq!(reloaded(auth.records()).unwrap().usage, auth.usage, "{line}");
+    }
+}
+
+#[test]
+fn a_grant_shares_the_roles_other_permissions_with_the_previous_state() {
+    let mut auth = after(&[]);
+    (0..1000).for_each(|number| auth.apply(&op(&format!("grant one r {number}"))).unwrap());
+    let previous = auth.clone();
+    auth.apply(&op("grant one r last")).unwrap();
+    let [old, new] = [&previous, &auth].map(|auth| auth.role("one").unwrap().permissions());
+    let copied = old.zip(new).filter(|(old, new)| !std::ptr::eq(*old, *new)).count();
+    assert!(copied < 50, "{copied} of 1000 were copied");
+}
+
+#[test]
 fn a_principal_is_checked_against_the_current_state() {
     // Alice's password is set at revision 8, and the revision is 9.
     let auth = after(&["grant one r a", "passwd alice", "add-role other"]);
