@@ -23,7 +23,15 @@ const LOG_TARGET: &str = "outrigger_sidecar::etcd_file::open";
 /// The first bytes of a file that age has encrypted. Importing them from `outrigger-backup` would make the server wait for that crate.
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 
-/// A bbolt file. The first pass over it must be [`Opened::verified`].
+/// A bbolt file that only [`Self::verify`] can read.
+#[derive(Debug)]
+pub(super) struct Unverified<'a> {
+    opened: Opened<'a>,
+    /// The length that the checksum covers; `None` if there is none, or it is known to be right.
+    covered_bytes: Option<u64>,
+}
+
+/// A bbolt file whose checksum, if it has one, is correct or is being verified.
 #[derive(Debug)]
 pub(super) struct Opened<'a> {
     pub(super) path: &'a Path,
@@ -33,11 +41,9 @@ pub(super) struct Opened<'a> {
     /// The length after decompression; `None` if the file is not compressed.
     pub(super) unpacked_bytes: Option<u64>,
     pub(super) has_checksum: bool,
-    /// The length that the checksum covers; `None` if there is none, or it is known to be right.
-    unverified_bytes: Option<u64>,
 }
 
-impl<'a> Opened<'a> {
+impl<'a> Unverified<'a> {
     /// A compressed file is decompressed into an unlinked file in `work_dir`, up to the length that the quota allows.
     pub(super) fn open(path: &'a Path, quota_bytes: u64, work_dir: &Path) -> Result<Self, FileError> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
@@ -66,23 +72,8 @@ impl<'a> Opened<'a> {
         if !has_checksum && length % SECTOR_BYTES != 0 {
             return Err(FileError::Checksum { path: path.to_owned() });
         }
-        let unverified_bytes = has_checksum.then(|| length - CHECKSUM_BYTES);
-        Ok(Self { path, file: Source::new(file), bytes, unpacked_bytes, has_checksum, unverified_bytes })
-    }
-
-    /// Runs `pass` while another thread verifies the checksum. A wrong checksum overrides the pass's result.
-    pub(super) fn verified<T>(&self, pass: impl FnOnce() -> Result<T, Problem>) -> Result<T, FileError> {
-        let failed = |source| FileError::Io { path: self.path.to_owned(), source };
-        let (file, length) = (&self.file.file, self.unverified_bytes);
-        thread::scope(|scope| {
-            let check = move || length.map_or(Ok(true), |length| is_whole(file, length));
-            let check = thread::Builder::new().spawn_scoped(scope, check).map_err(failed)?;
-            let found = pass();
-            if !check.join().unwrap_or_else(|panic| resume_unwind(panic)).map_err(failed)? {
-                return Err(FileError::Checksum { path: self.path.to_owned() });
-            }
-            found.map_err(|problem| problem.at(self.path))
-        })
+        let opened = Opened { path, file: Source::new(file), bytes, unpacked_bytes, has_checksum };
+        Ok(Self { opened, covered_bytes: has_checksum.then(|| length - CHECKSUM_BYTES) })
     }
 
     /// Opens a file that this process has just saved. Saving read it back for its checksum, which is not computed again.
@@ -90,16 +81,33 @@ impl<'a> Opened<'a> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
         let file = File::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
-        Ok(Self {
-            path,
-            file: Source::new(file),
-            bytes,
-            unpacked_bytes: None,
-            has_checksum: true,
-            unverified_bytes: None,
-        })
+        let opened =
+            Opened { path, file: Source::new(file), bytes, unpacked_bytes: None, has_checksum: true };
+        Ok(Self { opened, covered_bytes: None })
     }
 
+    /// Runs `pass` while another thread verifies the checksum. A wrong checksum overrides the pass's result.
+    pub(super) fn verify<T>(
+        self,
+        pass: impl FnOnce(&Opened<'a>) -> Result<T, Problem>,
+    ) -> Result<(Opened<'a>, T), FileError> {
+        let Self { opened, covered_bytes } = self;
+        let (path, file) = (opened.path, &opened.file.file);
+        let failed = |source| FileError::Io { path: path.to_owned(), source };
+        let found = thread::scope(|scope| {
+            let check = move || covered_bytes.map_or(Ok(true), |length| is_whole(file, length));
+            let check = thread::Builder::new().spawn_scoped(scope, check).map_err(failed)?;
+            let found = pass(&opened);
+            if !check.join().unwrap_or_else(|panic| resume_unwind(panic)).map_err(failed)? {
+                return Err(FileError::Checksum { path: path.to_owned() });
+            }
+            found.map_err(|problem| problem.at(path))
+        })?;
+        Ok((opened, found))
+    }
+}
+
+impl Opened<'_> {
     /// Makes the file writable, so that [`Buckets::consuming`] can free its pages.
     pub(super) fn make_writable(&mut self) -> io::Result<()> {
         if self.unpacked_bytes.is_none() {

@@ -12,7 +12,7 @@ use outrigger_proto::restore::revision_floor;
 use super::errors::{FileError, Problem};
 use super::extras::Extras;
 use super::keys::{self, Age, History, LiveKeys};
-use super::open::{Buckets, Opened};
+use super::open::{Buckets, Opened, Unverified};
 use super::{COMPACTED, COMPACTION_BEGUN, KEYS, META, min_quota, parse_revision_key};
 use crate::exclusions::Exclusions;
 use crate::needs::Needs;
@@ -74,7 +74,8 @@ pub struct Found {
 /// # Errors
 /// [`FileError`].
 pub fn read(path: &Path) -> Result<Found, FileError> {
-    Ok(verify(&Opened::open(path, u64::MAX, &std::env::temp_dir())?, u64::MAX)?.0)
+    let (_, found, _) = verify(Unverified::open(path, u64::MAX, &std::env::temp_dir())?, u64::MAX)?;
+    Ok(found)
 }
 
 /// As [`read`], and checks that a cluster with this quota can be restored from the file. A compressed file is decompressed next to itself.
@@ -82,7 +83,7 @@ pub fn read(path: &Path) -> Result<Found, FileError> {
 /// # Errors
 /// [`FileError`].
 pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
-    restorable(&Opened::open(path, quota_bytes, directory_of(path))?, quota_bytes)
+    restorable(Unverified::open(path, quota_bytes, directory_of(path))?, quota_bytes)
 }
 
 /// As [`read_within`], for a file that this process has just saved.
@@ -90,11 +91,11 @@ pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
 /// # Errors
 /// As [`read_within`].
 pub fn read_just_saved(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
-    restorable(&Opened::just_saved(path)?, quota_bytes)
+    restorable(Unverified::just_saved(path)?, quota_bytes)
 }
 
-fn restorable(opened: &Opened<'_>, quota_bytes: u64) -> Result<Found, FileError> {
-    let (found, _) = verify(opened, quota_bytes)?;
+fn restorable(file: Unverified<'_>, quota_bytes: u64) -> Result<Found, FileError> {
+    let (opened, found, _) = verify(file, quota_bytes)?;
     first_revision(opened.path, &found, None)?;
     Ok(found)
 }
@@ -155,7 +156,7 @@ impl<'a> Verified<'a> {
         quota_bytes: u64,
         work_dir: &Path,
     ) -> Result<Self, FileError> {
-        Self::of(Opened::open(path, quota_bytes, work_dir)?, bump, quota_bytes)
+        Self::of(Unverified::open(path, quota_bytes, work_dir)?, bump, quota_bytes)
     }
 
     /// As [`Self::open`], for an uncompressed file whose checksum the caller has verified.
@@ -163,13 +164,12 @@ impl<'a> Verified<'a> {
     /// # Errors
     /// [`FileError`].
     pub fn open_checked(path: &'a Path, bump: Option<i64>, quota_bytes: u64) -> Result<Self, FileError> {
-        Self::of(Opened::just_saved(path)?, bump, quota_bytes)
+        Self::of(Unverified::just_saved(path)?, bump, quota_bytes)
     }
 
-    fn of(opened: Opened<'a>, bump: Option<i64>, quota_bytes: u64) -> Result<Self, FileError> {
-        let path = opened.path;
-        let (found, live) = verify(&opened, quota_bytes)?;
-        let revision = first_revision(path, &found, bump)?;
+    fn of(file: Unverified<'a>, bump: Option<i64>, quota_bytes: u64) -> Result<Self, FileError> {
+        let (opened, found, live) = verify(file, quota_bytes)?;
+        let revision = first_revision(opened.path, &found, bump)?;
         Ok(Self { found, opened, live, history: None, keeps_leases: true, is_consumed: false, revision })
     }
 
@@ -272,9 +272,9 @@ fn first_revision(path: &Path, found: &Found, bump: Option<i64>) -> Result<i64, 
 }
 
 /// Runs every check of a restore without keeping keys, values or application state.
-fn verify(opened: &Opened<'_>, quota_bytes: u64) -> Result<(Found, LiveKeys), FileError> {
+fn verify(file: Unverified<'_>, quota_bytes: u64) -> Result<(Opened<'_>, Found, LiveKeys), FileError> {
+    let (opened, (found, live, extras)) = file.verify(scan)?;
     let path = opened.path;
-    let (found, live, extras) = opened.verified(|| scan(opened))?;
     // This program always writes a checksum. An etcd that was restored from its file keeps the stamp `taken`, and adds its own members.
     if !found.has_checksum && found.taken.is_some() && !extras.has_members {
         return Err(FileError::Checksum { path: path.to_owned() });
@@ -283,7 +283,7 @@ fn verify(opened: &Opened<'_>, quota_bytes: u64) -> Result<(Found, LiveKeys), Fi
         let min_quota_bytes = found.min_quota_bytes;
         return Err(FileError::TooLarge { path: path.to_owned(), min_quota_bytes, quota_bytes });
     }
-    Ok((found, live))
+    Ok((opened, found, live))
 }
 
 fn scan(opened: &Opened<'_>) -> Result<(Found, LiveKeys, Extras), Problem> {
