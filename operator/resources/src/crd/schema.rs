@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::jiff::Timestamp;
 use kube::CustomResourceExt;
+use kube::core::cel::{self, CompiledSchema};
 use regex::Regex;
 use serde_json::Value;
 
@@ -63,14 +64,11 @@ pub fn check(document: &Value, old: Option<&RaftCluster>) -> Result<RaftCluster,
     }
     let cluster: RaftCluster = serde_json::from_value(document.clone())
         .map_err(|error| vec![Violation::new("spec", error.to_string(), None)])?;
-    let rules = match old {
-        Some(old) => cluster.validate_cel_update(old),
-        None => cluster.validate_cel(),
-    };
-    match rules {
+    let json = |cluster| serde_json::to_value(cluster).unwrap_or(Value::Null);
+    let defaulted = json(&cluster);
+    match cel::validate_compiled(&RULES, &defaulted, old.map(json).as_ref()) {
         Ok(()) => Ok(cluster),
         Err(errors) => {
-            let defaulted = serde_json::to_value(&cluster).unwrap_or(Value::Null);
             let mut found: Vec<Violation> = Vec::new();
             for error in errors.into_vec() {
                 let field = field_of(&error.field_path, &error.message).to_owned();
@@ -107,6 +105,9 @@ static ROOT_SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let schema = definition.spec.versions.first().and_then(|version| version.schema.as_ref());
     serde_json::to_value(schema.and_then(|schema| schema.open_api_v3_schema.as_ref())).unwrap_or(Value::Null)
 });
+
+/// Compiling the rules takes far longer than evaluating them, and a file may have many documents.
+static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| cel::compile_schema(&ROOT_SCHEMA));
 
 /// Drops null fields that are not nullable, as an API server does before it fills in defaults.
 ///
