@@ -1,5 +1,7 @@
 //! Sends signals to the process of a container whose node is this machine.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, ensure};
 
 use crate::kubectl::{Kubectl, tell};
@@ -25,6 +27,11 @@ impl PodProcess {
             }
         }
         Ok(None)
+    }
+
+    /// Where this machine sees an absolute path of the process's container.
+    pub(crate) fn path(&self, inside: &str) -> PathBuf {
+        format!("/proc/{}/root{inside}", self.0).into()
     }
 
     /// Sends the signal with this name, such as `KILL`.

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
 
 use self::client::{Client, LONG_TIMEOUT};
 use self::runs::{PROGRAM, Run, Runs};
@@ -21,6 +23,8 @@ use crate::subject::{CHANGE, Subject};
 use crate::{Outcome, World, seen};
 
 pub(super) const HTTPD_IMAGE: &str = "localhost/outrigger-test/httpd:1";
+const WRAPPER: &str = "/outrigger-elect/outrigger\0elect\0";
+const SOCKET: &str = "/outrigger-elect/socket";
 
 /// What happens to the pod that runs the program.
 #[derive(Clone, Copy, Debug)]
@@ -66,10 +70,33 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         let gap = fail_over(kubectl, &runs, fault).await?;
         seen(&format!("{fault:?}: the next run began after {gap:.1?}"));
     }
+    begin_sidecar_update(&web, &serves(&web, &runs).await?.pod).await?;
+    let gap = fail_over(kubectl, &runs, Fault::CutNode).await?;
+    seen(&format!("CutNode during a sidecar update: the next run began after {gap:.1?}"));
+
     serves(&web, &runs).await?;
     let message = web.told("Degraded").await?;
     ensure!(message.contains("handed over"), "the status does not report the handovers: {message}");
     Ok(Outcome::default())
+}
+
+/// Does what the operator and the sidecar's preStop hook do before an update.
+///
+/// The wrapper then takes a lease of 10 s. It would take one of 120 s if the NetworkPolicy kept it from the other members.
+async fn begin_sidecar_update(web: &Subject, pod: &str) -> Result<()> {
+    let wrapper = PodProcess::find(&web.kubectl, pod, WRAPPER).await?.context("the wrapper is gone")?;
+    let mut socket = UnixStream::connect(wrapper.path(SOCKET)).await?;
+    socket.write_all(br#""ExpectRestart""#).await?;
+    socket.shutdown().await?;
+    socket.read_to_end(&mut Vec::new()).await?;
+    web.outrigger(pod, &["elect-hook", "ask", SOCKET, "hold"]).await?;
+    let mut leases = String::new();
+    for id in web.outrigger(pod, &["lease", "list"]).await?.lines() {
+        // The previous lease may just have ended.
+        leases += &web.outrigger(pod, &["lease", "timetolive", id]).await.unwrap_or_default();
+    }
+    ensure!(leases.contains("of 10 seconds"), "the wrapper has not taken the short lease: {leases}");
+    Ok(())
 }
 
 /// Applies the example, with the test cluster's image.
@@ -162,7 +189,7 @@ pub(super) async fn fail_over(kubectl: &Kubectl, runs: &Runs, fault: Fault) -> R
         Fault::DeletePod => drop(kubectl.run(&["delete", "pod", &pod]).await?),
         Fault::CrashProgram => process(PROGRAM).await?.signal("KILL").await?,
         Fault::FreezeProgram => process(PROGRAM).await?.signal("STOP").await?,
-        Fault::KillWrapper => process("/outrigger-elect/outrigger\0elect\0").await?.signal("KILL").await?,
+        Fault::KillWrapper => process(WRAPPER).await?.signal("KILL").await?,
         Fault::FreezeSidecar => {
             let sidecar = process("/outrigger\0run\0").await?;
             sidecar.signal("STOP").await?;
