@@ -15,7 +15,7 @@ use std::fs;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join_all;
+use futures::{TryStreamExt, stream};
 use outrigger_core::types::ClusterId;
 use outrigger_proto::v1::{FoundFromRequest, Phase, StagePreviousRequest};
 use outrigger_storage::fs::RealFs;
@@ -189,11 +189,14 @@ fn cluster_id(contents: &Contents) -> Result<ClusterId> {
     Ok(ClusterId(u64::from_str_radix(id.context("no cluster id")?, 16)?))
 }
 
-/// Checks each release that has these features. The checks run concurrently, because they mostly wait for elections.
+/// Checks each release that has these features.
+///
+/// Two checks run at a time, because they wait for elections. With more, the heartbeats of unoptimized members take most of the CPU.
 async fn for_each_release(features: Features, check: impl AsyncFn(Release) -> Result<()>) -> Result<()> {
     let (check, releases) = (&check, ALL.into_iter().filter(|release| release.features >= features));
-    try_join_all(releases.map(|release| async move { check(release).await.context(release.commit) })).await?;
-    Ok(())
+    stream::iter(releases.map(Ok))
+        .try_for_each_concurrent(2, |release| async move { check(release).await.context(release.commit) })
+        .await
 }
 
 async fn check_volumes(release: Release, name: &str) -> Result<()> {
