@@ -1,7 +1,7 @@
 //! `outrigger migrate`: checks, copies and compares a running etcd (ADR 23). `kubectl outrigger migrate` runs it in the first pod.
 //!
-//! The new cluster's record says how far a migration is, so every run continues where the last one ended. [`copy`] bootstraps the empty members
-//! from etcd's snapshot. [`verify`] brings that copy up to date, compares it, and looks for clients that still use etcd.
+//! The new cluster's record says how far a migration is, so every run continues where the last one ended. `copy` bootstraps the empty members
+//! from etcd's snapshot. `verify` brings that copy up to date, compares it, and looks for clients that still use etcd.
 
 mod catch_up;
 mod changes;

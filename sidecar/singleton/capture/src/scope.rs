@@ -76,7 +76,7 @@ impl Scope {
 
     pub(crate) fn unignored_mount_point(&self) -> Option<&Path> {
         let is_left_out = |path: &Path| {
-            ALWAYS_RESERVED.iter().any(|name| path == *name)
+            ALWAYS_RESERVED.iter().any(|name| path == Path::new(name))
                 || (path.parent().is_some() && self.ignores(path, self.root.join(path).is_dir()))
         };
         self.reserved.iter().map(PathBuf::as_path).find(|path| !path.ancestors().any(is_left_out))
