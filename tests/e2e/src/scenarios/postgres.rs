@@ -5,9 +5,10 @@ mod phases;
 pub(super) mod rows;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
 use serde_json::json;
@@ -20,6 +21,7 @@ use super::replace::{lose, renewed};
 use super::story::kill_the_process;
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
+use crate::pod_process::PodProcess;
 use crate::{Outcome, World};
 
 /// How long a leader Service may be without an endpoint before the cluster is `Degraded`.
@@ -89,29 +91,27 @@ async fn node_is_cut_off(pg: &mut Postgres) -> Result<()> {
     Ok(())
 }
 
-/// The primary's sidecar is killed whenever it starts, until a new connection through the Service commits.
+/// The primary's sidecar cannot start, until a new connection through the Service commits.
+///
+/// The test holds the lock of its data directory. A sidecar that is killed after each start would still let Patroni renew its lease.
 async fn sidecar_stays_down(pg: &mut Postgres) -> Result<()> {
     let (kubectl, old) = (pg.kubectl(), pg.topology.primary.clone());
     let connection = commit_after(kubectl, now()).await?.connection;
-    let crash_loop = async {
-        loop {
-            if let Err(error) = pg.signal(&old, SIDECAR, "KILL").await {
-                return error;
-            }
-        }
-    };
-    let reconnected = wait::until_ok("a commit on a new connection", FAILOVER, async || {
+    let sidecar = PodProcess::find(kubectl, &old, SIDECAR).await?.context("the sidecar is gone")?;
+    let lock = File::open(sidecar.path("/var/lib/outrigger/data/LOCK"))?;
+    let locking = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock));
+    sidecar.signal("KILL").await?;
+    let lock = locking.await??;
+    wait::until_ok("a commit on a new connection", FAILOVER, async || {
         let commit = commit_after(kubectl, now()).await?;
         ensure!(
             commit.connection > connection,
             "{old} is still the primary, and the Service cannot reach it"
         );
         Ok(())
-    });
-    tokio::select! {
-        error = crash_loop => return Err(error),
-        result = reconnected => result?,
-    }
+    })
+    .await?;
+    drop(lock);
     pg.check_within("the primary's sidecar stays down", FAILOVER).await?;
     ensure!(pg.topology.primary != old, "{old} is still the primary");
     Ok(())
