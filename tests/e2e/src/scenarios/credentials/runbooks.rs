@@ -24,8 +24,8 @@ pub(super) async fn run(cluster: &Subject, login: &str) -> Result<()> {
     }
     // The text also mentions this one by its name alone.
     found.remove("lease revoke");
-    // These run in the archiver's pod, or on a file.
-    let elsewhere = ["backup log ", "backup extract ", "import -", "snapshot status FILE"];
+    // These run in the archiver's pod, on a file, or outside Kubernetes.
+    let elsewhere = ["backup log ", "backup extract ", "import -", "snapshot status FILE", "certs DIR"];
     found.retain(|command| !elsewhere.iter().any(|start| command.starts_with(start)));
 
     admin(&["put", "carts/18", "old"]).await?;
