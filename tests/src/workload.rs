@@ -1,9 +1,9 @@
 //! A recorded load for proofs of correctness: clients that put, read and compare on few keys, through any member.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -58,11 +58,35 @@ impl Plan {
     }
 }
 
+/// How many calls failed, by the second of the run in which they ended and by their error.
+#[derive(Clone, Debug, Default)]
+pub struct Errors(Arc<Mutex<BTreeMap<(u64, String), u32>>>);
+
+impl Errors {
+    fn note(&self, at: Duration, error: &Status) {
+        let key = (at.as_secs(), format!("{:?}: {}", error.code(), error.message()));
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default() += 1;
+    }
+
+    /// The number of each error in the seconds that overlap this part of the run.
+    #[must_use]
+    pub fn between(&self, start: Duration, end: Duration) -> BTreeMap<String, u32> {
+        let mut counts = BTreeMap::new();
+        for ((second, error), count) in self.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            if (start.as_secs()..=end.as_secs()).contains(second) {
+                *counts.entry(error.clone()).or_default() += count;
+            }
+        }
+        counts
+    }
+}
+
 /// The running clients.
 #[derive(Debug)]
 pub struct Workload {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
+    errors: Errors,
     tasks: JoinSet<Vec<Operation>>,
 }
 
@@ -85,7 +109,7 @@ impl Workload {
         }
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicU64::new(0));
-        let clock = Clock::start();
+        let (clock, errors) = (Clock::start(), Errors::default());
         let values = Arc::new(AtomicU64::new(1));
         let mut tasks = JoinSet::new();
         for number in 0..plan.clients {
@@ -103,12 +127,20 @@ impl Workload {
                 recorder: Recorder::new(number, clock),
                 values: Arc::clone(&values),
                 acknowledged: Arc::clone(&acknowledged),
+                clock,
+                errors: errors.clone(),
                 last_seen: HashMap::new(),
                 plan: plan.clone(),
             };
             tasks.spawn(client.run(Arc::clone(&stop)));
         }
-        Ok(Self { stop, acknowledged, tasks })
+        Ok(Self { stop, acknowledged, errors, tasks })
+    }
+
+    /// The errors of the clients' calls, including later ones.
+    #[must_use]
+    pub fn errors(&self) -> Errors {
+        self.errors.clone()
     }
 
     /// Writes that were acknowledged so far.
@@ -171,6 +203,8 @@ struct RecordedClient {
     recorder: Recorder,
     values: Arc<AtomicU64>,
     acknowledged: Arc<AtomicU64>,
+    clock: Clock,
+    errors: Errors,
     /// The last value that this client saw of each key; compare-and-set calls expect it, so that many of them succeed.
     last_seen: HashMap<KeyId, ValueId>,
     plan: Plan,
@@ -182,7 +216,13 @@ impl RecordedClient {
             let (key, call) = self.choose();
             let connections = self.connections.len().max(1);
             let Some(connection) = self.connections.get(self.at % connections) else { break };
-            let exchange = exchange(connection.clone(), key, call, &self.plan);
+            let exchange = async {
+                exchange(connection.clone(), key, call, &self.plan).await.unwrap_or_else(|error| {
+                    self.errors.note(Duration::from_nanos(self.clock.now()), &error);
+                    // No status code proves that a write was not proposed: a member that forwards a proposal may lose the leader's answer.
+                    Outcome::Unknown
+                })
+            };
             let outcome = self.recorder.record(key, call, exchange).await;
             self.journal.returned(self.number, written(key, call, outcome, &self.plan));
             match outcome {
@@ -240,49 +280,39 @@ fn written(key: KeyId, call: Call, outcome: Outcome, plan: &Plan) -> Option<Writ
     Some(Write { changes: vec![change], revision })
 }
 
-async fn exchange(mut client: Client, key: KeyId, call: Call, plan: &Plan) -> Outcome {
+async fn exchange(mut client: Client, key: KeyId, call: Call, plan: &Plan) -> Result<Outcome, Status> {
     let bytes = key_bytes(key);
-    let answer: Result<Outcome, Status> = async {
-        match call {
-            Call::Get => {
-                let (pair, revision) = client.get(&bytes, false, plan.deadline).await?;
-                let revision = Revision(revision);
-                match pair.as_ref().map(stored) {
-                    // A value that no client wrote must not count as an absent key.
-                    Some(None) => Ok(Outcome::Read { stored: Some(FOREIGN), revision }),
-                    Some(found @ Some(_)) => Ok(Outcome::Read { stored: found, revision }),
-                    None => Ok(Outcome::Read { stored: None, revision }),
-                }
-            }
-            Call::Delete => {
-                let answer = client
-                    .delete(DeleteRangeRequest { key: bytes, ..Default::default() }, plan.deadline)
-                    .await?;
-                let revision = Revision(answer.header.map_or(0, |header| header.revision));
-                Ok(match answer.deleted {
-                    0 => Outcome::Read { stored: None, revision },
-                    _ => Outcome::Written { revision },
-                })
-            }
-            Call::Put(value) => {
-                let put = put(bytes, value, plan);
-                let header = client.put(put, plan.deadline).await?.header;
-                Ok(Outcome::Written { revision: Revision(header.map_or(0, |header| header.revision)) })
-            }
-            Call::CompareAndSet { expected, new } => {
-                let answer = client.txn(compare_and_set(bytes, expected, new, plan), plan.deadline).await?;
-                let revision = Revision(answer.header.map_or(0, |header| header.revision));
-                Ok(if answer.succeeded {
-                    Outcome::Written { revision }
-                } else {
-                    Outcome::NotEqual { revision }
-                })
+    match call {
+        Call::Get => {
+            let (pair, revision) = client.get(&bytes, false, plan.deadline).await?;
+            let revision = Revision(revision);
+            match pair.as_ref().map(stored) {
+                // A value that no client wrote must not count as an absent key.
+                Some(None) => Ok(Outcome::Read { stored: Some(FOREIGN), revision }),
+                Some(found @ Some(_)) => Ok(Outcome::Read { stored: found, revision }),
+                None => Ok(Outcome::Read { stored: None, revision }),
             }
         }
+        Call::Delete => {
+            let answer =
+                client.delete(DeleteRangeRequest { key: bytes, ..Default::default() }, plan.deadline).await?;
+            let revision = Revision(answer.header.map_or(0, |header| header.revision));
+            Ok(match answer.deleted {
+                0 => Outcome::Read { stored: None, revision },
+                _ => Outcome::Written { revision },
+            })
+        }
+        Call::Put(value) => {
+            let put = put(bytes, value, plan);
+            let header = client.put(put, plan.deadline).await?.header;
+            Ok(Outcome::Written { revision: Revision(header.map_or(0, |header| header.revision)) })
+        }
+        Call::CompareAndSet { expected, new } => {
+            let answer = client.txn(compare_and_set(bytes, expected, new, plan), plan.deadline).await?;
+            let revision = Revision(answer.header.map_or(0, |header| header.revision));
+            Ok(if answer.succeeded { Outcome::Written { revision } } else { Outcome::NotEqual { revision } })
+        }
     }
-    .await;
-    // No status code proves that a write was not proposed: a member that forwards a proposal may lose the leader's answer.
-    answer.unwrap_or(Outcome::Unknown)
 }
 
 /// Stands for bytes that no client wrote; no write has this value, so the checker rejects the read.

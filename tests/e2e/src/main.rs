@@ -242,6 +242,7 @@ fn seen(what: &str) {
 
 impl Outcome {
     fn of(proof: writer::Proof) -> Self {
+        seen(&format!("the longest time without a write was {:.1?}: {}", proof.outage, proof.outage_details));
         Self { outage: Some(proof.outage), acknowledged: proof.acknowledged, notes: Vec::new() }
     }
 

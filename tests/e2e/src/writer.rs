@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use k8s_openapi::jiff::Timestamp;
 use outrigger_tests::etcd_wire::Client;
 use outrigger_tests::history::{Operation, Outcome};
 use outrigger_tests::workload::{self, Plan, Workload};
@@ -22,16 +23,19 @@ const READ_BACK: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Writer {
     workload: Workload,
+    started: Timestamp,
     service: SocketAddr,
 }
 
 /// The result of a load.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Proof {
     /// Writes that were acknowledged, looked for, and found.
     pub(crate) acknowledged: usize,
     /// The longest time without an acknowledged write.
     pub(crate) outage: Duration,
+    /// When that time began, and the errors that the clients got during it.
+    pub(crate) outage_details: String,
 }
 
 impl Writer {
@@ -50,7 +54,7 @@ impl Writer {
             pause: PAUSE,
             seed: 1,
         };
-        Ok(Self { workload: Workload::start(&plan)?, service })
+        Ok(Self { workload: Workload::start(&plan)?, started: Timestamp::now(), service })
     }
 
     /// Writes that were acknowledged so far.
@@ -64,8 +68,11 @@ impl Writer {
     /// # Errors
     /// The violation.
     pub(crate) async fn finish(self) -> Result<Proof> {
+        let errors = self.workload.errors();
         let history = self.workload.finish().await?;
-        let outage = longest_gap(&history);
+        let (start, outage) = longest_gap(&history);
+        let errors = errors.between(start, start + outage);
+        let outage_details = format!("it began at {:.3}, with the errors {errors:?}", self.started + start);
         // The Service may still route to a pod that has just left, so a refused read is retried on a new connection.
         let state = wait::until_ok("reading everything back", READ_BACK, async || {
             workload::final_state(&mut Client::lazy(self.service)?).await
@@ -73,16 +80,18 @@ impl Writer {
         .await?;
         let verdict = verdict::judge(&history, &state)?;
         ensure!(verdict.acknowledged > 0, "nothing was written, so nothing was proven");
-        Ok(Proof { acknowledged: verdict.acknowledged, outage })
+        Ok(Proof { acknowledged: verdict.acknowledged, outage, outage_details })
     }
 }
 
-fn longest_gap(history: &[Operation]) -> Duration {
+/// The start and the length of the longest time without an acknowledged write.
+fn longest_gap(history: &[Operation]) -> (Duration, Duration) {
     let is_write = |operation: &&Operation| matches!(operation.outcome, Outcome::Written { .. });
     let mut times: Vec<u64> = history.iter().filter(is_write).map(|operation| operation.returned).collect();
     // The time between the last acknowledged write and the end counts too.
     times.extend(history.iter().map(|operation| operation.returned).max());
     times.sort_unstable();
-    let gaps = times.windows(2).filter_map(|pair| Some(pair.last()? - pair.first()?));
-    Duration::from_nanos(gaps.max().unwrap_or(0))
+    let gaps = times.windows(2).filter_map(|pair| Some((pair.last()? - pair.first()?, *pair.first()?)));
+    let (length, start) = gaps.max().unwrap_or_default();
+    (Duration::from_nanos(start), Duration::from_nanos(length))
 }
