@@ -40,6 +40,14 @@ kubectl delete namespace smoke --ignore-not-found >/dev/null
 for n in 1 2 3; do node_is "node-$n" True || fail "node-$n is not Ready"; done
 claim "three nodes are Ready"
 
+# Only cgroup v1 has these files.
+for shares in /sys/fs/cgroup/cpu/outrigger-test-*/cpu.shares; do
+    [[ -e $shares ]] || continue
+    wanted=$(awk '{ sum += $1 } END { print sum }' "${shares%/*}"/node-*/kubepods/cpu.shares)
+    (($(<"$shares") >= wanted)) || fail "all pods together have $(<"$shares") CPU shares, and the kubelets gave them $wanted"
+    claim "the pods have the CPU shares that the kubelets gave them"
+done
+
 bash "$here/images/build.sh" busybox "$cache/busybox-1/busybox.tar"
 "$here/load-image" "$cache/busybox-1/busybox.tar" >/dev/null
 claim "an image is loaded into all nodes"

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -82,6 +83,24 @@ func (c cluster) makeNodeGroups() error {
 				return err
 			}
 		}
+		if slices.Contains(strings.Split(tree.names, ","), "cpu") {
+			if err := weighPods(filepath.Join(tree.mount, c.id)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// weighPods gives the version 1 cgroup of all pods the CPU shares that the kubelets give theirs together: 1024 for each core of each node.
+//
+// The components and the tests run outside it, where each thread has 1024 shares. With the default of 1024 for all pods, a member waits
+// seconds for the CPU whenever many containers start or stop. With version 2, the components share one cgroup beside the nodes.
+func weighPods(group string) error {
+	const most = 1 << 18
+	shares := min(1024*runtime.NumCPU()*len(nodes()), most)
+	if err := os.WriteFile(filepath.Join(group, "cpu.shares"), []byte(strconv.Itoa(shares)), 0o644); err != nil {
+		return fmt.Errorf("cannot set the CPU shares of the cgroup %s: %w", group, err)
 	}
 	return nil
 }
