@@ -13,11 +13,10 @@ use outrigger_core::snapshot::SnapshotHeader;
 use outrigger_core::state_machine::StateMachine;
 use outrigger_core::types::InstallEpoch;
 use outrigger_storage::LogReader;
-use outrigger_storage::snapshot_store::SnapshotReader;
 
 use crate::publishing::{self, Audience};
 use crate::repair::{Next, RETRY_INTERVAL};
-use crate::snapshots::{SnapshotError, Snapshots, id_of};
+use crate::snapshots::{OpenSnapshot, SnapshotError, Snapshots, id_of};
 use crate::wal_values;
 
 /// What an install needs from the rest of the member.
@@ -46,7 +45,7 @@ pub trait Member {
 pub struct Install {
     epoch: InstallEpoch,
     header: SnapshotHeader,
-    file: SnapshotReader,
+    file: OpenSnapshot,
     /// The waiting entries, if the old state was dropped.
     backlog: Option<Backlog>,
 }
@@ -102,7 +101,7 @@ impl ApplyLoop {
         }
         // A snapshot of the old state is obsolete, and holds its memory and its value files.
         member.cancel_snapshot();
-        let file = match member.snapshots().store().open(id_of(&header)) {
+        let file = match member.snapshots().open(id_of(&header)) {
             Ok(file) => file,
             // A later install has purged the file. That does not affect one that is open.
             Err(_) if epoch < member.newest_install() => return Ok(None),
@@ -135,7 +134,7 @@ impl ApplyLoop {
     ) -> Result<Option<Applied>, SnapshotError> {
         let keeps_log = self.keeps_log(&install);
         let Install { epoch, header, file, backlog } = install;
-        let mut restored = match member.snapshots().restore_from(&header, &file) {
+        let mut restored = match member.snapshots().restore_from(&header, file) {
             Ok(restored) => restored,
             Err(_) if backlog.is_none() && epoch < member.newest_install() => return Ok(None),
             Err(error) => return Err(error),

@@ -9,7 +9,7 @@ use outrigger_core::mvcc::View;
 use outrigger_core::snapshot::{HeaderError, SnapshotHeader};
 use outrigger_core::state_machine::{RestoreError, StateMachine};
 use outrigger_core::types::MemberId;
-use outrigger_core::values::Unreadable;
+use outrigger_core::values::{Unreadable, Values};
 use outrigger_storage::snapshot_store::{
     Outgoing, SnapshotId, SnapshotReader, SnapshotStore, SnapshotWriter, StoreError, ValueList,
 };
@@ -79,6 +79,13 @@ pub struct Snapshots {
     store: SnapshotStore,
     /// The last snapshot that failed to verify before a transfer, until the scrub takes it.
     damaged: Arc<Mutex<Option<(SnapshotId, StoreError)>>>,
+}
+
+/// A snapshot that can be restored even if it is purged meanwhile.
+#[derive(Debug)]
+pub(crate) struct OpenSnapshot {
+    file: SnapshotReader,
+    values: Values,
 }
 
 /// The snapshot's id, which is a part of its header and names its file.
@@ -186,19 +193,27 @@ impl Snapshots {
     /// # Errors
     /// When it is not there or damaged.
     pub fn restore<S: StateMachine>(&self, header: &SnapshotHeader) -> Result<Applier<S>, SnapshotError> {
-        self.restore_from(header, &self.store.open(id_of(header))?)
+        self.restore_from(header, self.open(id_of(header))?)
     }
 
-    /// As [`Snapshots::restore`], from an open file, which a purge does not affect.
+    /// Opens a finished snapshot and its value files, to restore it; blocks.
+    pub(crate) fn open(&self, id: SnapshotId) -> Result<OpenSnapshot, StoreError> {
+        let file = self.store.open(id)?;
+        let values = self.store.values_of(&file)?;
+        self.store.values().keep_for_restore(&values.files);
+        Ok(OpenSnapshot { file, values })
+    }
+
+    /// As [`Snapshots::restore`], from an open snapshot.
     pub(crate) fn restore_from<S: StateMachine>(
         &self,
         header: &SnapshotHeader,
-        file: &SnapshotReader,
+        OpenSnapshot { file, values }: OpenSnapshot,
     ) -> Result<Applier<S>, SnapshotError> {
         let mut chunks = file
             .chunks()
             .map(|chunk| chunk.map_err(|error| Box::new(error) as Box<dyn std::error::Error + Send + Sync>));
-        let applier = Applier::restore_with(header, &mut chunks, self.store.values_of(file)?)?;
+        let applier = Applier::restore_with(header, &mut chunks, values)?;
         // Read to the end, even if the state machine stops earlier: the last item tells whether the whole file
         // validates.
         for rest in chunks {

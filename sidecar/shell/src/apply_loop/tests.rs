@@ -1,4 +1,4 @@
-//! A value whose only copy is in the WAL of a snapshot's receiver.
+//! The values of an installed snapshot: one whose only copy is in the receiver's WAL, and one whose snapshot is purged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -129,6 +129,10 @@ impl Peers for NoCopies {
 
 /// Transfers a snapshot from a member whose copy of the value is damaged.
 fn send_without_value(to: &Snapshots) -> SnapshotHeader {
+    send(to, true)
+}
+
+fn send(to: &Snapshots, is_damaged: bool) -> SnapshotHeader {
     let dir = tempfile::tempdir().unwrap();
     let (from, peers) = (snapshots_in(dir.path()), Arc::new(NoCopies));
     from.store().repair_values_from(Arc::<NoCopies>::downgrade(&peers));
@@ -149,9 +153,11 @@ fn send_without_value(to: &Snapshots) -> SnapshotHeader {
     let (header, view) = (applier.header(), applier.view());
     from.write_view(&header, &view, |_| Ok(())).unwrap();
 
-    let value = view.live_value(&id()).unwrap();
-    std::fs::write(snapshot_dir(dir.path()).join(format!("values-{:020}", value.file)), []).unwrap();
-    assert_eq!(value.read_local(), Err(NoCopy::Lost));
+    if is_damaged {
+        let value = view.live_value(&id()).unwrap();
+        std::fs::write(snapshot_dir(dir.path()).join(format!("values-{:020}", value.file)), []).unwrap();
+        assert_eq!(value.read_local(), Err(NoCopy::Lost));
+    }
     let mut outgoing = from.outgoing(id_of(&header), MemberId(2)).unwrap();
     let bytes = outgoing.read_range(0, 1 << 20).unwrap();
     let mut incoming = to.store().incoming(outgoing.info().into()).unwrap();
@@ -181,6 +187,30 @@ fn a_peers_state_gets_the_values_that_it_lacks_from_the_wal_before_it_is_reporte
         let restarted = snapshots_in(member.dir.path()).restore::<KeySpace>(&header).unwrap();
         assert_eq!(restarted.view().copy_of(&id()), expected);
     }
+}
+
+#[test]
+fn an_install_keeps_its_values_when_a_later_snapshot_purges_its_own() {
+    let mut member = Receiver::new();
+    // With this quota, a snapshot is unpacked into value files as it arrives.
+    let options = ValueOptions { quota_bytes: 0, ..ValueOptions::default() };
+    let store = SnapshotStore::new(Arc::new(RealFs), member.dir.path(), CLUSTER).with_values(options);
+    member.snapshots = Snapshots::new(store.clone());
+    let header = send(&member.snapshots, false);
+    let (mut applier, mut apply_loop) = (Applier::empty(CLUSTER, KeySpace::default()), ApplyLoop::default());
+    // A snapshot of the old state finds the received file unused.
+    store.values().seal();
+    member.snapshots.write_view(&applier.header(), &applier.view(), |_| Ok(())).unwrap();
+    let install = apply_loop.begin_install(&mut applier, InstallEpoch(1), header, &mut member);
+
+    store.purge(&SnapshotMark { kind: SnapshotKind::Installed, index: Index(9), term: Term(1) }).unwrap();
+    assert_eq!(store.values().reclaim().unwrap(), 0);
+    assert_eq!(store.values().revoke_beyond(0).unwrap(), 0);
+    apply_loop
+        .finish_install(&mut applier, install.unwrap().unwrap(), &mut member, Duration::default)
+        .unwrap();
+    assert_eq!(member.view.copy_of(&id()), Ok(Bytes::from(VALUE)));
+    assert_eq!(store.values().stats().damage_events, 0);
 }
 
 #[test]

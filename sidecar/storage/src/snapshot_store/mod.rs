@@ -289,10 +289,10 @@ impl SnapshotStore {
         self.values.repair_from(peers);
     }
 
-    /// The value files for restoring a snapshot.
+    /// The value files for restoring a snapshot. A purge deletes none of them while the result lives.
     ///
     /// # Errors
-    /// When one that it refers to cannot be opened, or has faulted the volume.
+    /// When one that it refers to cannot be opened, or has faulted the volume. [`StoreError::NotFound`] if a purge has deleted one.
     pub fn values_of(&self, snapshot: &SnapshotReader) -> Result<Values, StoreError> {
         let files = self.values.pin(snapshot.info().id, &snapshot.value_list()?)?;
         Ok(Values { files, store: self.sink.clone() })

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use outrigger_core::values::{Place, ValueFile};
 
+use super::super::StoreError;
 use super::file::{OpenFile, Shared};
 use crate::fs::IoFailure;
 
@@ -33,11 +34,14 @@ pub(super) struct Table {
     pub(super) shared: Arc<Shared>,
     entries: Mutex<BTreeMap<u64, Entry>>,
     last_id: AtomicU64,
+    /// The highest ID of a file that was removed.
+    last_removed: AtomicU64,
 }
 
 impl Table {
     pub(super) fn new(shared: Shared) -> Self {
-        Self { shared: Arc::new(shared), entries: Mutex::default(), last_id: AtomicU64::new(0) }
+        let (last_id, last_removed) = Default::default();
+        Self { shared: Arc::new(shared), entries: Mutex::default(), last_id, last_removed }
     }
 
     pub(super) fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
@@ -61,6 +65,31 @@ impl Table {
     pub(super) fn add(&self, file: OpenFile) -> Entry {
         self.last_id.fetch_max(file.id, Ordering::Relaxed);
         self.entries().entry(file.id).or_insert(Entry::new(file)).clone()
+    }
+
+    /// Removes these files, and returns them for the caller to delete.
+    pub(super) fn remove(&self, is_to_go: impl Fn(&Entry) -> bool) -> Vec<Arc<OpenFile>> {
+        let mut removed = Vec::new();
+        self.entries().retain(|id, entry| {
+            let goes = is_to_go(entry);
+            if goes {
+                self.last_removed.fetch_max(*id, Ordering::Relaxed);
+                removed.push(Arc::clone(&entry.file));
+            }
+            !goes
+        });
+        removed
+    }
+
+    /// The file, opened if need be, or `None` if it was removed.
+    ///
+    /// A member opens the files of its snapshot before it removes any, and creates all others. Opened again, a removed file would count as damaged.
+    pub(super) fn open(&self, id: u64, needed_bytes: u64) -> Result<Option<Entry>, StoreError> {
+        let known = self.entries().get(&id).cloned();
+        if known.is_some() || id <= self.last_removed.load(Ordering::Relaxed) {
+            return Ok(known);
+        }
+        Ok(Some(self.add(OpenFile::open(&self.shared, id, needed_bytes)?)))
     }
 
     /// Returns `None` if the disk or the process has no room for it now. Any other error ends the member.

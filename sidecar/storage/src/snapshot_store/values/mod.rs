@@ -158,11 +158,8 @@ impl ValueLog {
     pub(super) fn pin(&self, snapshot: SnapshotId, list: &ValueList) -> Result<ValueFiles, StoreError> {
         let mut files = ValueFiles::new();
         for (id, len) in &list.0 {
-            let known = self.table.entries().get(id).cloned();
-            let entry = match known {
-                Some(entry) => entry,
-                None => self.table.add(OpenFile::open(&self.table.shared, *id, *len)?),
-            };
+            let purged = || StoreError::NotFound { path: self.table.shared.dir.join(snapshot.file_name()) };
+            let entry = self.table.open(*id, *len)?.ok_or_else(purged)?;
             entry.file.set_listed(*len);
             files.insert(*id, entry.handle);
         }
@@ -199,12 +196,7 @@ impl ValueLog {
     /// # Errors
     /// When the disk fails. The next start deletes what is left.
     pub fn reclaim(&self) -> Result<usize, StoreError> {
-        let mut unused = Vec::new();
-        self.table.entries().retain(|_, entry| {
-            let is_used = Arc::strong_count(&entry.handle) > 1;
-            unused.extend((!is_used).then(|| Arc::clone(&entry.file)));
-            is_used
-        });
+        let unused = self.table.remove(|entry| Arc::strong_count(&entry.handle) == 1);
         let failures: Vec<_> = unused.iter().filter_map(|file| file.delete().err()).collect();
         failures.into_iter().try_for_each(Err)?;
         Ok(unused.len())

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 
 use outrigger_core::mvcc::StoredValue;
+use outrigger_core::values::ValueFiles;
 
 use super::super::StoreError;
 use super::ValueLog;
@@ -41,6 +42,11 @@ impl ValueLog {
             closed.remove(&id);
         }
         self.pins().sealed = closed;
+    }
+
+    /// Notes that the next state needs these files. A snapshot of the old state found no value of its own in them.
+    pub fn keep_for_restore(&self, files: &ValueFiles) {
+        self.pins().emptied.retain(|id| !files.contains_key(id));
     }
 
     /// The files that a snapshot has emptied, and that none on the disk lists.
@@ -80,7 +86,7 @@ impl ValueLog {
         for file in self.table.files().iter().rev().filter(|file| dead.contains(&file.id)) {
             bytes += file.len();
             if bytes > limit_bytes {
-                self.table.entries().remove(&file.id);
+                self.table.remove(|entry| entry.file.id == file.id);
                 file.revoke()?;
                 count += 1;
             }

@@ -98,3 +98,15 @@ fn a_damaged_or_obsolete_transfer_leaves_nothing() {
     assert_eq!(test.member.store.discard_transfers(id(9)).unwrap(), 1);
     assert_eq!(test.member.used_bytes(), before);
 }
+
+#[test]
+fn the_deleted_files_of_a_purged_snapshot_are_not_damage() {
+    let test = Lagging::new(KEYS);
+    let store = &test.member.store;
+    test.send(&test.file, 70_001, 2).unwrap();
+    let file = store.open(id(9)).unwrap();
+    store.purge(&mark(10)).unwrap();
+    assert!(store.values().reclaim().unwrap() > 0);
+    assert!(matches!(store.values_of(&file), Err(StoreError::NotFound { .. })));
+    assert_eq!(store.values().stats().damage_events, 0);
+}
