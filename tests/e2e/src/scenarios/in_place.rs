@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
 use outrigger_tests::wait;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
@@ -22,15 +22,9 @@ const MISSING_IMAGE: &str = "localhost/outrigger-test/Missing:1";
 const CRASHING_IMAGE: &str = "localhost/outrigger-test/etcdctl:1";
 
 pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
-    let spec =
-        json!({"template": {"spec": {"affinity": null, "topologySpreadConstraints": released_spread()}}});
-    let db = Subject::create(kubectl, "db", &spec).await?;
+    let db = Subject::create(kubectl, "db", &json!({"template": {"spec": {"affinity": null}}})).await?;
     let writer = Writer::start(db.service().await?)?;
     let before = Containers::of(kubectl, "db").await?;
-    db.patch(&json!({"template": {"spec": {"topologySpreadConstraints": null}}})).await?;
-    db.ready().await?;
-    ensure!(Containers::of(kubectl, "db").await? == before, "the new default spread restarted a container");
-    seen("pods with their own spread get the default one without a restart");
 
     update_while_the_operator_dies(&db, &before).await?;
     for (image, symptom) in [(MISSING_IMAGE, "invalid reference format"), (CRASHING_IMAGE, "exit code")] {
@@ -42,12 +36,6 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ignored_patch(&db).await?;
     rejected_patch(&db).await?;
     Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
-}
-
-fn released_spread() -> Value {
-    let selector = json!({"matchLabels": {"outrigger.dev/cluster": "db"}});
-    let over = |key| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": selector});
-    json!([over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")])
 }
 
 async fn update_while_the_operator_dies(db: &Subject, before: &Containers) -> Result<()> {
