@@ -74,7 +74,7 @@ fn run_one<'a>(scenario: &'a Scenario, world: &World, all_started: &AtomicBool) 
     let result = in_own_runtime(scenario.name, scenario.timeout(world), async {
         kubectl.reset_namespace().await?;
         let outcome = (scenario.run)(world, &kubectl).await?;
-        kubectl.run(&["delete", "namespace", kubectl.namespace(), "--wait=false"]).await?;
+        delete_namespaces(&kubectl, "--wait=false").await?;
         Ok(outcome)
     });
     let took = began.elapsed();
@@ -86,7 +86,11 @@ fn run_one<'a>(scenario: &'a Scenario, world: &World, all_started: &AtomicBool) 
                 if let Err(error) = save_state(&kubectl, &Path::new(SAVED).join(scenario.name)).await {
                     seen(&format!("saving its objects and logs: {error:#}"));
                 }
-                if all_started.load(Ordering::Relaxed) { Ok(()) } else { delete_namespaces(&kubectl).await }
+                if all_started.load(Ordering::Relaxed) {
+                    return Ok(());
+                }
+                seen("deleting its namespaces for the scenarios that follow; run it by itself to keep them");
+                delete_namespaces(&kubectl, "--wait=true").await
             });
             if let Err(error) = cleanup {
                 seen(&format!("its cleanup failed, which may cause later failures: {error:#}"));
@@ -132,10 +136,9 @@ async fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
 }
 
 /// A kept cluster would take CPU and rollout slots from later scenarios, and `rest` waits for its namespace to be gone.
-async fn delete_namespaces(kubectl: &Kubectl) -> Result<()> {
-    seen("deleting its namespaces for the scenarios that follow; run it by itself to keep them");
+async fn delete_namespaces(kubectl: &Kubectl, wait: &str) -> Result<()> {
     let namespaces = kubectl.namespaces();
-    let mut delete = vec!["delete", "namespace", "--ignore-not-found"];
+    let mut delete = vec!["delete", "namespace", "--ignore-not-found", wait];
     delete.extend(namespaces.iter().map(String::as_str));
     kubectl.run(&delete).await.map(drop)
 }

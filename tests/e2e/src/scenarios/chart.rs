@@ -60,7 +60,7 @@ async fn dependency(world: &World, outside: &Kubectl) -> Result<()> {
     ensure!(cluster.status().await?.restored.is_some(), "the status names no restore");
     client.add_route(2).await?;
     seen("reinstalled in a new namespace: the same client and password find the data");
-    inside.run(&["delete", "namespace", inside.namespace(), "--wait=false"]).await.map(drop)
+    Ok(())
 }
 
 /// Leaves nothing in the namespace but what is needed to reach the backups.

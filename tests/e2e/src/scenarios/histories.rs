@@ -29,7 +29,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     seen("after a move, the old folder in the manifest does not override the newer data");
 
     rotate_keys(world, &orders).await?;
-    new.run(&["delete", "namespace", new.namespace(), "--wait=false"]).await?;
     Ok(Outcome::default())
 }
 

@@ -72,7 +72,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     deny_ingress(&orders, clients).await?;
     deny_egress(&orders, clients).await?;
     back_up_and_recover(world, &orders, clients).await?;
-    kubectl.run(&["delete", "namespace", other.namespace(), monitoring.namespace(), "--wait=false"]).await?;
     Ok(Outcome::default())
 }
 

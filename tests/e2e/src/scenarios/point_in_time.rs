@@ -58,7 +58,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(lost <= Duration::from_secs(10), "{lost:?} of writes are lost");
     let restored = orders.status().await?.restored.context("no status.restored")?;
     ensure!(restored.to_string().contains("the archive in"), "{restored}");
-    shop.run(&["delete", "namespace", shop.namespace(), "--wait=false"]).await?;
     Ok(Outcome {
         notes: vec![format!("the deleted namespace lost {lost:.1?} of writes")],
         ..Outcome::default()

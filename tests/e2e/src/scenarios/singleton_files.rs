@@ -79,7 +79,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     notes.fail_rollout(&written).await?;
     notes.restore_to_time(world, &written).await?;
     notes.report_unstored_file().await?;
-    kubectl.run(&["delete", "namespace", kubectl.namespace(), "--wait=false"]).await?;
     Ok(Outcome { notes: vec![note], ..Outcome::default() })
 }
 

@@ -70,7 +70,6 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
             check(&mut pg, &round).await?;
             choices.lock().await.markers.check_and_mark(&pg.cluster).await?;
         }
-        outside.run(&["delete", "namespace", outside.namespace(), "--wait=false"]).await?;
         kubectl.run(&[["delete", "storageclass"].as_slice(), &STORAGE_CLASSES].concat()).await.map(drop)
     }
     .await;

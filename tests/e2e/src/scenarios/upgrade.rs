@@ -186,7 +186,6 @@ async fn second_release(world: &World, orders: &Subject) -> Result<()> {
     ensure!(generation().await? == before, "the StatefulSet was written");
     let said = tell("helm", &[&place[..], &["uninstall", "second", "--wait"]].concat(), None).await?;
     ensure!(said.ok, "helm uninstall second: {}", said.err.trim());
-    other.run(&["delete", "namespace", other.namespace(), "--wait=false"]).await?;
     seen("a second release keeps away from the clusters of the first, and says so");
     Ok(())
 }
