@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use outrigger_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use outrigger_proto::etcdserverpb::{
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+};
 use tonic::Status;
 
 use super::{
@@ -31,6 +33,14 @@ impl Client {
         let renewed: LeaseKeepAliveResponse =
             self.call("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id }, within).await?;
         Ok(renewed.ttl)
+    }
+
+    /// `Lease/LeaseRevoke`.
+    ///
+    /// # Errors
+    /// As for [`Client::range`].
+    pub async fn revoke(&mut self, id: i64, within: Duration) -> Result<LeaseRevokeResponse, Status> {
+        self.call("/etcdserverpb.Lease/LeaseRevoke", LeaseRevokeRequest { id }, within).await
     }
 
     /// `Lock/Lock`.

@@ -10,13 +10,13 @@ use tonic::Status;
 
 use crate::cgroup::Limited;
 use crate::scale::scaled;
-use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, caught_up, delete_and_compact};
+use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, TIMED_OUT, caught_up, delete_and_compact};
 
 const LIMIT_BYTES: usize = 128 << 20;
 const LIMITED: usize = 2;
 const BATCH: usize = 128;
-const LONG_KEYS: Shape = Shape { key_bytes: 2000, value_bytes: 60 };
-const SHORT_KEYS: Shape = Shape { key_bytes: 24, value_bytes: 0 };
+const LONG_KEYS: Shape = Shape { key_bytes: 2000, value_bytes: 60, lease: 0 };
+const SHORT_KEYS: Shape = Shape { key_bytes: 24, value_bytes: 0, lease: 0 };
 
 async fn with_cluster(
     limit_bytes: usize,
@@ -130,24 +130,23 @@ async fn release_log(cluster: &Cluster, last: u64) -> Result<()> {
     bail!("the leader still has entry {last}")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn live_keys_at_the_bound_can_all_be_deleted_while_watched() -> Result<()> {
-    for shape in [SHORT_KEYS, LONG_KEYS] {
-        with_cluster(LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
-            fill(cluster, cgroup, shape, usize::MAX).await?.context("no write was refused")?;
-            report(&format!("refused at {} keys", cluster.leader_status().await?.keys))?;
-            let mut client = cluster.member(LIMITED)?.etcd()?;
-            let create = Some(WatchCreateRequest { key: "probe".into(), ..WatchCreateRequest::default() });
-            let mut watch =
-                client.watch(stream::iter([WatchRequest { create }]).chain(stream::pending())).await?;
-            watch.message().await?;
-            delete_and_compact(&mut client, "k", "l").await?;
-            cluster.put(LIMITED, "probe", "").await?;
-            restart(cluster, cgroup).await
-        })
-        .await?;
-    }
-    Ok(())
+/// Fills the limited member until a write is refused, and has `delete` remove all keys while the member has a watcher.
+async fn delete_at_the_bound(
+    cluster: &mut Cluster,
+    cgroup: &Limited,
+    shape: Shape,
+    delete: impl AsyncFnOnce(&Cluster) -> Result<()>,
+) -> Result<()> {
+    fill(cluster, cgroup, shape, usize::MAX).await?.context("no write was refused")?;
+    caught_up(cluster, LIMITED).await?;
+    report(&format!("refused at {} keys", cluster.status(LIMITED).await?.keys))?;
+    let create = Some(WatchCreateRequest { key: "probe".into(), ..WatchCreateRequest::default() });
+    let requests = stream::iter([WatchRequest { create }]).chain(stream::pending());
+    let mut watch = cluster.member(LIMITED)?.etcd()?.watch(requests).await?;
+    watch.message().await?;
+    delete(cluster).await?;
+    cluster.put(LIMITED, "probe", "").await?;
+    restart(cluster, cgroup).await
 }
 
 fn number_after(text: &str, words: &str) -> Result<u64> {
@@ -155,31 +154,64 @@ fn number_after(text: &str, words: &str) -> Result<u64> {
     number.with_context(|| format!("no number after {words:?} in: {text}"))
 }
 
+/// Fails unless a delete of all keys is refused, and batches of the size that the refusal advises then remove them.
+async fn delete_in_batches(cluster: &Cluster) -> Result<()> {
+    let keys = cluster.status(LIMITED).await?.keys;
+    let (mut client, mut deleted) = (cluster.member(LIMITED)?.etcd()?, 0);
+    let mut refusals = 0;
+    while let Err(refusal) = delete_and_compact(&mut client, "k", "l").await {
+        refusals += 1;
+        ensure!(refusals < 100, "{deleted} keys are deleted, and then: {refusal}");
+        let text = refusal.to_string();
+        // A batch that timed out may still be applied, so only the member knows how many keys remain.
+        deleted = keys - number_after(&text, "deleting ")?;
+        // The measurement may have changed since.
+        let end = deleted + number_after(&text, "at most ")? / 10 * 9;
+        match delete_and_compact(&mut client, "k", format!("k{end:09}").leak()).await {
+            Ok(()) => deleted = end,
+            Err(error) => report(&format!("the batch up to key {end} failed: {error}"))?,
+        }
+    }
+    ensure!(deleted > 0, "no delete was refused");
+    report(&format!("deleted in {} batches", refusals + 1))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_at_the_bound_can_be_deleted_in_batches_while_watched() -> Result<()> {
+    for shape in [SHORT_KEYS, LONG_KEYS] {
+        with_cluster(LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
+            delete_at_the_bound(cluster, cgroup, shape, delete_in_batches).await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leased_keys_at_the_bound_can_be_deleted_at_once_while_watched() -> Result<()> {
+    for shape in [SHORT_KEYS, LONG_KEYS] {
+        with_cluster(LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
+            let mut client = cluster.member(LIMITED)?.etcd()?;
+            let lease = cluster.seen("a lease", async || Ok(client.grant(86_400, WITHIN).await?)).await?;
+            delete_at_the_bound(cluster, cgroup, Shape { lease, ..shape }, async |cluster| {
+                // Applying it can take longer than the member's request timeout.
+                if let Err(status) = client.revoke(lease, WITHIN).await {
+                    ensure!(status.message() == TIMED_OUT, status);
+                }
+                let emptied = cluster.until(LIMITED, "no key", |now| now.keys == 0).await?;
+                Ok(client.compact(emptied.revision, WITHIN).await.map(drop)?)
+            })
+            .await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_delete_beyond_the_limit_is_refused_and_batches_of_the_advised_size_fit() -> Result<()> {
     with_cluster(4 * LIMIT_BYTES, &[NO_COMPACTION], async |cluster, cgroup| {
-        fill(cluster, cgroup, SHORT_KEYS, usize::MAX).await?.context("no write was refused")?;
-        caught_up(cluster, LIMITED).await?;
-        let keys = cluster.status(LIMITED).await?.keys;
-        let (mut client, mut deleted) = (cluster.member(LIMITED)?.etcd()?, 0);
-        let mut refusals = 0;
-        while let Err(refusal) = delete_and_compact(&mut client, "k", "l").await {
-            refusals += 1;
-            ensure!(refusals < 100, "{deleted} keys are deleted, and then: {refusal}");
-            let text = refusal.to_string();
-            report(&text)?;
-            // A batch that timed out may still be applied, so only the member knows how many keys remain.
-            deleted = keys - number_after(&text, "deleting ")?;
-            // The measurement may have changed since.
-            let end = deleted + number_after(&text, "at most ")? / 10 * 9;
-            match delete_and_compact(&mut client, "k", format!("k{end:09}").leak()).await {
-                Ok(()) => deleted = end,
-                Err(error) => report(&format!("the batch up to key {end} failed: {error}"))?,
-            }
-        }
-        ensure!(deleted > 0, "no delete was refused");
-        cluster.put(LIMITED, "probe", "").await?;
-        restart(cluster, cgroup).await
+        delete_at_the_bound(cluster, cgroup, SHORT_KEYS, delete_in_batches).await
     })
     .await
 }

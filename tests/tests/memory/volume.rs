@@ -19,8 +19,8 @@ const MINIMUM_BYTES: u64 = 4 * QUOTA_BYTES + 8 * (6 << 20);
 const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 32 * (6 << 20);
 /// Stands for a far larger quota, beside which the 2Gi are little. Two full states do not fit.
 const TIGHT_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
-const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10 };
-const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0 };
+const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10, lease: 0 };
+const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0, lease: 0 };
 const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
 
 struct Tmpfs(PathBuf);

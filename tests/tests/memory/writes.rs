@@ -11,17 +11,18 @@ use tonic::Status;
 
 /// What etcd's clients compare an error with.
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-const TIMED_OUT: &str = "etcdserver: request timed out";
+pub(crate) const TIMED_OUT: &str = "etcdserver: request timed out";
 
 /// The smallest WAL segments and value files, and snapshots as often as the defaults take them.
 pub(crate) const SMALL_FILES: [&str; 2] = ["--wal-segment-bytes=6MiB", "--snapshot-every-bytes=6MiB"];
 pub(crate) const NO_COMPACTION: &str = "--auto-compaction-retention=0";
 
-/// The sizes of a put.
+/// The sizes of a put, and its lease or 0.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) key_bytes: usize,
     pub(crate) value_bytes: usize,
+    pub(crate) lease: i64,
 }
 
 impl Shape {
@@ -33,7 +34,8 @@ impl Shape {
     ) -> Result<Option<Status>> {
         let put = |key: String| {
             let key = [key.as_bytes(), &vec![0; self.key_bytes - key.len()]].concat().into();
-            let put = PutRequest { key, value: vec![7; self.value_bytes].into(), ..PutRequest::default() };
+            let value = vec![7; self.value_bytes].into();
+            let put = PutRequest { key, value, lease: self.lease, ..PutRequest::default() };
             RequestOp { request: Some(RequestUnion::RequestPut(put)) }
         };
         match client
