@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use outrigger_proto::v1::StatusResponse;
 use outrigger_tests::attacks::{WITHIN, report};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
@@ -21,6 +23,8 @@ const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 32 * (6 << 20);
 const TIGHT_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
 const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10, lease: 0 };
 const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0, lease: 0 };
+/// 30 election timeouts.
+const ABSENT_AFTER: Duration = Duration::from_secs(30);
 const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
 
 struct Tmpfs(PathBuf);
@@ -69,6 +73,11 @@ impl Fixture {
         Ok(Self { cluster, shape, batches: 0, _volumes: volumes, _folder: folder })
     }
 
+    /// Waits for a leader, because one whose disk is full transfers its leadership.
+    async fn leader_status(&self) -> Result<StatusResponse> {
+        self.cluster.seen("a leader", async || self.cluster.leader_status().await).await
+    }
+
     /// Writes new keys until one is refused, and returns the keyspace's size. Every value file gets equal shares of 16 prefixes.
     async fn fill(&mut self) -> Result<u64> {
         let mut client = self.cluster.member(0)?.etcd()?;
@@ -77,7 +86,7 @@ impl Fixture {
             self.batches += 1;
             let keys = (0..16).map(|prefix| format!("{prefix:02}/{}", self.batches));
             if self.shape.write(&mut client, keys).await?.is_some() {
-                return Ok(self.cluster.leader_status().await?.db_size_bytes.unsigned_abs());
+                return Ok(self.leader_status().await?.db_size_bytes.unsigned_abs());
             }
         }
     }
@@ -110,13 +119,32 @@ impl Fixture {
         self.cluster.seen("a compaction", compact).await.map(drop)
     }
 
-    /// Replaces the keys below the prefix while a follower is down, until it needs a snapshot. Returns that follower.
-    async fn install_at_the_quota(&mut self, prefix: &'static str) -> Result<usize> {
+    /// Kills a follower, and returns it with its last index once the leader no longer counts on its free space.
+    ///
+    /// Until then, writes go on beside a full disk, and would use up a reserve of these small segments.
+    async fn kill_a_follower(&mut self) -> Result<(usize, u64)> {
         let follower = if self.cluster.leader().await? == 2 { 1 } else { 2 };
         caught_up(&self.cluster, follower).await?;
-        let last = self.cluster.status(follower).await?.last_index;
+        let killed = self.cluster.status(follower).await?;
         self.cluster.kill(follower)?;
-        while self.cluster.leader_status().await?.first_index <= last + 2 {
+        let killed_at = Instant::now();
+        let is_absent = async || {
+            let members = self.cluster.leader_status().await?.members;
+            let member = members.iter().find(|member| member.id == killed.member_id).context("no member")?;
+            // A leader that was elected after the kill reports no contact.
+            let silent =
+                u64::try_from(member.last_contact_ms).map_or(killed_at.elapsed(), Duration::from_millis);
+            ensure!(silent >= ABSENT_AFTER, "{member:?}");
+            Ok(())
+        };
+        self.cluster.seen("an absent follower", is_absent).await?;
+        Ok((follower, killed.last_index))
+    }
+
+    /// Replaces the keys below the prefix while a follower is down, until it needs a snapshot. Returns that follower.
+    async fn install_at_the_quota(&mut self, prefix: &'static str) -> Result<usize> {
+        let (follower, last) = self.kill_a_follower().await?;
+        while self.leader_status().await?.first_index <= last + 2 {
             self.delete_below(prefix).await?;
             self.fill_to(QUOTA_BYTES).await?;
         }
@@ -173,10 +201,8 @@ async fn a_follower_without_room_for_two_states_installs_a_snapshot() -> Result<
 async fn keys_that_fill_the_volume_before_the_quota_can_be_replaced_and_installed() -> Result<()> {
     let mut test = Fixture::start(3, TIGHT_BYTES, KEYS).await?;
     test.fill_to(QUOTA_BYTES / 4).await?;
-    let follower = if test.cluster.leader().await? == 2 { 1 } else { 2 };
-    let last = test.cluster.status(follower).await?.last_index;
-    test.cluster.kill(follower)?;
-    while test.cluster.leader_status().await?.first_index <= last + 2 {
+    let (follower, last) = test.kill_a_follower().await?;
+    while test.leader_status().await?.first_index <= last + 2 {
         test.delete_all().await?;
         test.fill_to(QUOTA_BYTES / 4).await?;
     }
