@@ -119,6 +119,18 @@ impl Fixture {
         self.cluster.seen("a compaction", compact).await.map(drop)
     }
 
+    /// Deletes a long key that does not exist, which lengthens only the log, until the member has a snapshot of its present state.
+    async fn snapshot_on(&self, place: usize) -> Result<()> {
+        caught_up(&self.cluster, place).await?;
+        let applied = self.cluster.status(place).await?.applied_index;
+        let request = DeleteRangeRequest { key: vec![1; 1 << 20].into(), ..<_>::default() };
+        let delete = async || Ok(self.cluster.member(place)?.etcd()?.delete(request.clone(), WITHIN).await?);
+        while self.cluster.status(place).await?.snapshot_index < applied {
+            self.cluster.seen("a delete", delete).await?;
+        }
+        Ok(())
+    }
+
     /// Kills a follower, and returns it with its last index once the leader no longer counts on its free space.
     ///
     /// Until then, writes go on beside a full disk, and would use up a reserve of these small segments.
@@ -206,8 +218,12 @@ async fn keys_that_fill_the_volume_before_the_quota_can_be_replaced_and_installe
         test.delete_all().await?;
         test.fill_to(QUOTA_BYTES / 4).await?;
     }
-    test.cluster.spawn(follower)?;
     test.delete_all().await?;
+    // A snapshot from before the delete may not fit beside the follower's old keys.
+    for place in (0..3).filter(|place| *place != follower) {
+        test.snapshot_on(place).await?;
+    }
+    test.cluster.spawn(follower)?;
     test.cluster.put(0, "probe", "").await?;
     caught_up(&test.cluster, follower).await
 }
