@@ -224,7 +224,8 @@ impl Hunt {
 
     fn next_failure_through(&mut self, last: u64) -> Total {
         let count = (last + 1).saturating_sub(self.next);
-        let budget = Duration::from_secs(3_600);
+        // A limit on the time would report a bug as surviving on a busy machine.
+        let budget = Duration::MAX;
         let (first, threads) = (self.next, self.threads);
         let plan = Plan {
             first,
