@@ -101,8 +101,11 @@ cargo_install() {
   # Cargo would reuse the workspace's crates from an earlier commit's install, so the scratch directory keeps only the dependencies.
   rm -rf "$scratch"
   mkdir -p "$scratch"
-  for built in debug release "$host"; do
-    if [[ -d $target/$built ]]; then cp -al "$target/$built" "$scratch"; fi
+  # These are copies, not links: the install ignores .cargo/config.toml, so it builds SQLite again and would overwrite the checkout's.
+  local shared=(release "$host")
+  if [[ ${PROFILE:-release} == dev ]]; then shared=(debug); fi
+  for built in "${shared[@]}"; do
+    if [[ -d $target/$built ]]; then cp -a --reflink=auto "$target/$built" "$scratch"; fi
   done
   find "$scratch" -name '*outrigger*' -prune -exec rm -rf {} +
   local install=(cargo install --locked --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" --root "$work/cargo")
