@@ -40,18 +40,18 @@ emulate() {
 # One test at a time, because an emulated member needs several times the CPU.
 run_tests() {
   OUTRIGGER_BIN=$work/outrigger OUTRIGGER_LOCAL_BIN=$work/outrigger-local OUTRIGGER_ARM64_BIN=$work/outrigger OUTRIGGER_AMD64_BIN=$amd64/outrigger \
-    ${CARGO:-cargo} test --locked --workspace --no-fail-fast "${@/#/--test=}" -- --test-threads=1 --skip=files::every_revision ${FILTER:+"$FILTER"}
+    ${CARGO:-cargo} test --locked --workspace --no-fail-fast "${@/#/--test=}" -- --test-threads=1 ${FILTER:+"$FILTER"}
 }
 
 # `outrigger elect` executes itself, which takes a binfmt handler. It also adopts orphans, which Debian 12's qemu refuses.
-# qemu-user has no seccomp, so a singleton's files are tested without the filter.
+# qemu-user has no seccomp, so a singleton's files are tested without the filter, and the test of the filter is skipped.
 smoke() {
   local qemu
   qemu=$(bash tests/conda.sh qemu-execve-aarch64=10.2.2)/qemu-execve-aarch64
   unpack
   # This CPU has only the instructions of ARMv8.0.
   OUTRIGGER_TEST_GATE_ONLY=1 QEMU_CPU=cortex-a53 OUTRIGGER_BIN=$arm64/outrigger OUTRIGGER_LOCAL_BIN=$arm64/outrigger-local bash tests/arm64/binfmt.sh "$qemu" \
-    "${CARGO:-cargo}" test --locked --workspace --test=smoke -- --test-threads=1 ${FILTER:+"$FILTER"}
+    "${CARGO:-cargo}" test --locked --workspace --test=smoke -- --test-threads=1 --skip=files::every_revision ${FILTER:+"$FILTER"}
 }
 
 files() {
