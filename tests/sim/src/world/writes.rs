@@ -192,11 +192,11 @@ impl World {
         }
         running.shortage = Shortage { disk: found.is_full, log: found.is_log_full, ..running.shortage };
         running.is_snapshot_due |= found.is_snapshot_due;
-        // A restart would hide this from the checks at the end of the run.
+        // The checks at the end of the run would miss a skipped retry if the member has restarted since.
         if let Some(due) = wakes_at.filter(|due| *due <= now) {
             self.broken(
-                "a full disk is asked again",
-                format!("orders-{} should have asked at {due:?}", at.pod),
+                "a member retries its reserve on a full disk",
+                format!("orders-{} skipped the retry that was due at {due:?}", at.pod),
             );
         }
         Ok(())
