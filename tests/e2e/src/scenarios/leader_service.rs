@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
@@ -23,6 +23,8 @@ use crate::{Outcome, World, seen};
 
 /// How soon traffic must reach a new leader.
 const MOVES_WITHIN: Duration = Duration::from_secs(2);
+/// kube-proxy's default `minSyncPeriod`. A move that begins sooner after the last one waits for it, and may then take over 2 s.
+const PROXY_SYNC_PERIOD: Duration = Duration::from_secs(1);
 const VOTERS: [&str; 3] = ["web-0", "web-1", "web-2"];
 const LEARNER: &str = "web-learners-0";
 const KEY: &str = "/service/web/leader";
@@ -146,14 +148,13 @@ async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
 
     let operators = ["delete", "pods", "-l", "app.kubernetes.io/name=outrigger-operator", "--wait=false"];
     Kubectl::new("outrigger-system").run(&operators).await?;
-    let killed = Instant::now();
     put(web, "web-2").await?;
-    service.reaches("web-2").await?;
+    let took = service.reaches("web-2").await?;
     seen("the next operator follows a change that was made while none ran");
     Ok(vec![
         format!("key: {times:.2?}"),
         frozen,
-        format!("key, with the operator's pods deleted: {:.2?}", killed.elapsed()),
+        format!("key, with the operator's pods deleted: {took:.2?}"),
     ])
 }
 
@@ -271,13 +272,18 @@ impl Service {
         Ok(response.lines().last().unwrap_or_default().to_owned())
     }
 
-    async fn reaches(&self, pod: &str) -> Result<()> {
+    /// Returns how long the pod took to answer, once kube-proxy would apply the next move at once.
+    async fn reaches(&self, pod: &str) -> Result<Duration> {
+        let start = Instant::now();
         wait::until_ok(&format!("{} reaches {pod}", self.name), CHANGE, async || {
             let answer = self.answer().await?;
             ensure!(answer == pod, "{answer} answers");
             anyhow::Ok(())
         })
-        .await
+        .await?;
+        let took = start.elapsed();
+        sleep(PROXY_SYNC_PERIOD).await;
+        Ok(took)
     }
 
     /// Waits until another pod answers, and returns its name.
@@ -296,9 +302,7 @@ impl Service {
     }
 
     async fn moves_within(&self, pod: &str, limit: Duration) -> Result<Duration> {
-        let start = Instant::now();
-        self.reaches(pod).await?;
-        let took = start.elapsed();
+        let took = self.reaches(pod).await?;
         ensure!(took <= limit, "{} took {took:?} to reach {pod}", self.name);
         Ok(took)
     }
