@@ -23,7 +23,7 @@ use crate::{Outcome, World, seen};
 
 /// How soon traffic must reach a new leader.
 const MOVES_WITHIN: Duration = Duration::from_secs(2);
-/// kube-proxy's default `minSyncPeriod`. A move that begins sooner after the last one waits for it, and may then take over 2 s.
+/// kube-proxy's default `minSyncPeriod`. If two moves are closer than this, kube-proxy delays the second, which may then take over 2 s.
 const PROXY_SYNC_PERIOD: Duration = Duration::from_secs(1);
 const VOTERS: [&str; 3] = ["web-0", "web-1", "web-2"];
 const LEARNER: &str = "web-learners-0";
@@ -272,7 +272,7 @@ impl Service {
         Ok(response.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Returns how long the pod took to answer, once kube-proxy would apply the next move at once.
+    /// Returns how long the pod took to answer. It then waits for kube-proxy's period, so that the next move is not delayed.
     async fn reaches(&self, pod: &str) -> Result<Duration> {
         let start = Instant::now();
         wait::until_ok(&format!("{} reaches {pod}", self.name), CHANGE, async || {
