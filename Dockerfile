@@ -1,7 +1,7 @@
 # Both images, built from source for the target platform (linux/amd64 or linux/arm64):
 #
-#   docker build --target outrigger --tag outrigger:0.5.0 .
-#   docker build --target outrigger-operator --tag outrigger-operator:0.5.0 .
+#   docker build --target outrigger --tag outrigger:0.6.0 .
+#   docker build --target outrigger-operator --tag outrigger-operator:0.6.0 .
 #
 # The context has no .git, so add --build-arg OUTRIGGER_COMMIT=$(git rev-parse HEAD) for `--version` to name the commit.
 # tests/images.sh replaces the first stage with existing binaries, through --build-context.

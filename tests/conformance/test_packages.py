@@ -72,9 +72,9 @@ def test_go(source: str, repository: Path, tmp_path: Path, member: Member) -> No
     proxies = f"file://{run(['go', 'env', 'GOMODCACHE'])}/cache/download,{run(['go', 'env', 'GOPROXY']).removesuffix(',direct')}"
     env = {"GOMODCACHE": str(tmp_path / "modules"), "GOPROXY": proxies, "GOSUMDB": "off"}
     if source == "package":
-        publish_go_module(repository / "sidecar/clients/go", "v0.5.0", tmp_path / "proxy")
+        publish_go_module(repository / "sidecar/clients/go", "v0.6.0", tmp_path / "proxy")
         env["GOPROXY"] = f"{(tmp_path / 'proxy').as_uri()},{proxies}"
-        edit = f"-require={GO_MODULE}@v0.5.0"
+        edit = f"-require={GO_MODULE}@v0.6.0"
     else:
         # git reads the public URL from the local repository, and may use no other protocol.
         url = "https://" + PUBLIC_REPOSITORY.removesuffix(".git")

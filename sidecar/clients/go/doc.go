@@ -53,4 +53,4 @@
 package outrigger
 
 // Version is the version of this library.
-const Version = "0.5.0"
+const Version = "0.6.0"

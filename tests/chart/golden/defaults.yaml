@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   minAvailable: 1
   # An operator that does not even run protects nothing.
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 # The pods mount it themselves.
 automountServiceAccountToken: false
 
@@ -45,9 +45,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [outrigger.dev]
@@ -62,9 +62,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -90,9 +90,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [""]
     # Whether a silent member's node, or the only one that has its volume, is there and ready. Neither has a namespace.
@@ -182,9 +182,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -204,9 +204,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -226,9 +226,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -248,9 +248,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   # Headless: what is asked for is each operator, not one of them.
   clusterIP: None
@@ -271,9 +271,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   replicas: 2
   strategy:
@@ -290,8 +290,8 @@ spec:
         app.kubernetes.io/instance: outrigger
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: outrigger-operator
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: outrigger-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: outrigger-0.6.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -306,11 +306,11 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: outrigger-operator:0.5.0
+          image: outrigger-operator:0.6.0
           imagePullPolicy: IfNotPresent
           args:
             - run
-            - --sidecar-image=outrigger:0.5.0
+            - --sidecar-image=outrigger:0.6.0
             - --cluster-domain=cluster.local
             - --rolls-at-once=5
             - --log-format=json
@@ -378,9 +378,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -407,9 +407,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   policyName: outrigger.outrigger-system.outrigger
   validationActions: [Warn]

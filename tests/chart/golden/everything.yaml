@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   minAvailable: 1
   # An operator that does not even run protects nothing.
@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
   annotations:
     cloud.example/role: outrigger
 # The pods mount it themselves.
@@ -49,9 +49,9 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: 0.6.0
     grafana_dashboard: storage
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
   annotations:
     grafana_folder: Storage
 data:
@@ -272,9 +272,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [""]
     # Whether a silent member's node, or the only one that has its volume, is there and ready. Neither has a namespace.
@@ -300,9 +300,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -321,9 +321,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters]
@@ -399,9 +399,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [outrigger.dev]
     resources: [raftclusters]
@@ -478,9 +478,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -500,9 +500,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -521,9 +521,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -542,9 +542,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -564,9 +564,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
   annotations:
     prometheus.io/scrape: "true"
 spec:
@@ -588,9 +588,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   replicas: 3
   strategy:
@@ -607,8 +607,8 @@ spec:
         app.kubernetes.io/instance: outrigger
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: outrigger-operator
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: outrigger-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: outrigger-0.6.0
         team: storage
       annotations:
         kubectl.kubernetes.io/default-container: operator
@@ -707,8 +707,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: outrigger-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: outrigger-0.6.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -751,8 +751,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: outrigger-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: outrigger-0.6.0
     release: prometheus
 spec:
   namespaceSelector:
@@ -796,8 +796,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: outrigger-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: outrigger-0.6.0
     release: prometheus
 spec:
   # Alerts for Prometheus. The chart installs them with metrics.prometheusRule.enabled; without the Prometheus Operator, list this file under
@@ -1230,8 +1230,8 @@ metadata:
     app.kubernetes.io/instance: outrigger
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: outrigger-operator
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: outrigger-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: outrigger-0.6.0
     release: prometheus
 spec:
   selector:
@@ -1253,9 +1253,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -1282,9 +1282,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   policyName: outrigger.outrigger-system.outrigger
   validationActions: [Warn]

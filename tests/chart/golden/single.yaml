@@ -7,9 +7,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [outrigger.dev]
@@ -24,9 +24,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -52,9 +52,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [""]
     # Whether a silent member's node, or the only one that has its volume, is there and ready. Neither has a namespace.
@@ -144,9 +144,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -166,9 +166,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -188,9 +188,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -210,9 +210,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   replicas: 1
   strategy:
@@ -229,8 +229,8 @@ spec:
         app.kubernetes.io/instance: outrigger
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: outrigger-operator
-        app.kubernetes.io/version: 0.5.0
-        helm.sh/chart: outrigger-0.5.0
+        app.kubernetes.io/version: 0.6.0
+        helm.sh/chart: outrigger-0.6.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -245,11 +245,11 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: outrigger-operator:0.5.0
+          image: outrigger-operator:0.6.0
           imagePullPolicy: IfNotPresent
           args:
             - run
-            - --sidecar-image=outrigger:0.5.0
+            - --sidecar-image=outrigger:0.6.0
             - --cluster-domain=cluster.local
             - --rolls-at-once=5
             - --log-format=json
@@ -296,9 +296,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -325,9 +325,9 @@ metadata:
   labels:
     app.kubernetes.io/name: outrigger-operator
     app.kubernetes.io/instance: outrigger
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: outrigger-0.5.0
+    helm.sh/chart: outrigger-0.6.0
 spec:
   policyName: outrigger.outrigger-system.outrigger
   validationActions: [Warn]

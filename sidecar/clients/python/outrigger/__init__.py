@@ -35,7 +35,7 @@ from .errors import (
 )
 from .machine import Context, Durable
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "AlreadyConnected",
