@@ -17,7 +17,7 @@ const FOLDERS: [&str; 27] = [
     "operator/plugin/src",
     "operator/resources/src",
     "sidecar/backup/engine/src",
-    "sidecar/backup/etcd-file/src",
+    "sidecar/etcd-file/src",
     "sidecar/backup/store/src",
     "sidecar/cli/src",
     "sidecar/connect/src",

@@ -95,8 +95,7 @@ mod tests {
     #[test]
     fn every_line_outside_the_server_has_a_target_under_the_servers_name() {
         let mut checked = 0;
-        for (folder, module) in
-            [("cli", "cli"), ("backup/engine", "cli::backup"), ("backup/etcd-file", "etcd_file")]
+        for (folder, module) in [("cli", "cli"), ("backup/engine", "cli::backup"), ("etcd-file", "etcd_file")]
         {
             let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(folder).join("src");
             for path in sources(&src) {
