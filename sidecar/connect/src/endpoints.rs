@@ -5,16 +5,13 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use outrigger_dial::{TlsError, admin_socket, ends_of};
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::lease_client::LeaseClient;
 use outrigger_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use outrigger_proto::etcdserverpb::watch_client::WatchClient;
 use outrigger_proto::v1::admin_client::AdminClient;
 use outrigger_proto::v1::{StatusRequest, StatusResponse};
-use outrigger_server::config;
-use outrigger_server::net::admin_socket;
-use outrigger_server::net::tls::{PeerTls, TlsError};
-use outrigger_server::runtime::transport::dial;
 use outrigger_settings::{CLIENT_PORT, PEER_PORT};
 use outrigger_tls::{Ends, Expected, Source};
 use tonic::Status;
@@ -302,7 +299,7 @@ impl Endpoints {
     async fn connect_named(&self, address: &str, source: &Source) -> Result<Channel, ConnectError> {
         let directory = source.directory.clone();
         let unusable = |error: TlsError| ConnectError::Certificates { directory, source: Box::new(error) };
-        let ends = PeerTls::ends_of(source).map_err(unusable)?;
+        let ends = ends_of(source).map_err(unusable)?;
         let refused = |problem: String| ConnectError::Unbelieved { endpoint: address.to_owned(), problem };
         self.dial(address, Some(&ends)).await.map_err(refused)
     }
@@ -313,7 +310,8 @@ impl Endpoints {
             let mut last = "its name does not resolve".to_owned();
             let resolved = tokio::net::lookup_host(address).await.map_err(|error| error.to_string())?;
             for at in resolved {
-                match dial::connect(address, at, ends.map(|ends| (ends, Expected::AnyMember))).await {
+                match outrigger_dial::connect(address, at, ends.map(|ends| (ends, Expected::AnyMember))).await
+                {
                     Ok(channel) => return Ok(channel),
                     Err(error) => last = outrigger_text::error_chain(&error),
                 }
@@ -410,7 +408,8 @@ fn host_port(flag: &'static str, given: &str) -> Result<String, ConnectError> {
     };
     let rest = given.strip_prefix("http://").or_else(|| given.strip_prefix("https://"));
     let rest = rest.unwrap_or(given).trim_end_matches('/');
-    let (host, port) = config::host_port(rest, FIX).map_err(|found| usage(&found.problem))?;
+    let (host, port) =
+        outrigger_settings::address::host_port(rest, FIX).map_err(|found| usage(&found.problem))?;
     let port = port.ok_or_else(|| usage("it has no port"))?;
     Ok(format!("{host}:{port}"))
 }

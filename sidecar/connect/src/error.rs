@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use outrigger_server::api::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
-use outrigger_server::net::tls::TlsError;
+use outrigger_dial::TlsError;
+use outrigger_proto::refusals::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 use outrigger_text::PathError;
 use outrigger_tls::PemError;
 use tonic::{Code, Status};
@@ -222,7 +222,7 @@ impl ConnectError {
             | Code::DataLoss
             | Code::Unauthenticated => "",
         };
-        let remedy = outrigger_server::api::remedy(status).map(|remedy| format!(" ({remedy})"));
+        let remedy = outrigger_proto::refusals::remedy(status).map(|remedy| format!(" ({remedy})"));
         let text = format!("{}{}", status.message(), remedy.unwrap_or_default());
         let is_transport = std::error::Error::source(status).is_some();
         Self::Refused { endpoint: endpoint.to_owned(), text, code, hint, is_transport }

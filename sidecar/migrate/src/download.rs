@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
-use outrigger_server::lifecycle::draw;
+use outrigger_proto::id::draw;
 use outrigger_text::{PathError, Progress};
 use ring::digest;
 

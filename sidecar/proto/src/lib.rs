@@ -2,8 +2,10 @@
 
 pub mod ancestry;
 pub mod higher_level;
+pub mod id;
 pub mod integrity;
 pub mod migration;
+pub mod refusals;
 pub mod restore;
 pub mod status_json;
 

@@ -1,5 +1,6 @@
 //! What the sidecar and the operator must agree on: flags, ports, ranges, backup Jobs, memory formulas and the syntax of durations.
 
+pub mod address;
 pub mod files;
 pub mod flags;
 pub mod job;

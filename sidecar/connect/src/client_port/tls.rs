@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use outrigger_server::net::detect::Io;
-use outrigger_server::net::tls::TLS_REQUIRED;
+use outrigger_dial::Io;
+use outrigger_proto::refusals::TLS_REQUIRED;
 use outrigger_tls::{ClientStream, Connector, KeyPairPem, PemFile, ServerTrust};
 use rustls::{AlertDescription, CertificateError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -16,23 +16,11 @@ use std::time::Duration;
 pub use consensus::ConsensusContext;
 pub use etcd::{ClientContext, ClientServer, serve_clients};
 pub use http::{HttpAccess, HttpContext, admin_routes, serve_http};
-pub use refusals::remedy;
 
 /// The largest `--max-request-bytes` that any member may have.
 ///
 /// A member takes requests of up to this size from other members, whose limit may be higher than its own.
 pub const MAX_REQUEST_BYTES: usize = outrigger_settings::MAX_REQUEST_BYTES as usize;
-
-/// The start of every answer from a faulted member; the fault follows.
-pub const FAULTED: &str = "etcdserver: this member is faulted and serves nobody: ";
-
-/// The answer under `--require-auth` while authentication is disabled.
-pub const AUTH_REQUIRED: &str =
-    "etcdserver: this member runs with --require-auth and serves no clients until authentication is enabled";
-
-/// The answer to a client on another host while nothing authenticates it.
-pub const OTHER_HOST: &str = "this member serves other hosts only with credentials: connect to a loopback address, enable \
-    authentication, use client certificates (--trusted-ca-file), or start the member with --allow-unauthenticated=clients";
 
 /// The answer of a member that has just joined and has no keys yet.
 pub(crate) const NO_STATE: &str = "this member has just joined, and waits for the cluster's state";

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use outrigger_core::error::{MembershipRefusal, Refusal};
 use outrigger_core::types::MemberId;
 use outrigger_core::values::{NoCopy, Unreadable};
+use outrigger_proto::refusals::REMEDY;
 use tonic::{Code, Status};
 
 /// The kind of a refusal: the `reason` label of `outrigger_requests_refused_total`.
@@ -74,21 +75,12 @@ pub(crate) fn admin_status(refusal: &Refusal) -> Status {
     status
 }
 
-/// Metadata key of an etcd error: its cause and remedy. etcd's clients recognize an error by its exact message, so that cannot say more.
-pub(crate) const REMEDY: &str = "outrigger-remedy";
-
 /// Adds the refusal's own text to an etcd error.
 pub(crate) fn with_remedy(mut status: Status, refusal: &Refusal) -> Status {
     if let Ok(text) = refusal.to_string().parse() {
         status.metadata_mut().insert(REMEDY, text);
     }
     status
-}
-
-/// The cause and remedy that a member has added to an etcd error.
-#[must_use]
-pub fn remedy(status: &Status) -> Option<&str> {
-    status.metadata().get(REMEDY)?.to_str().ok()
 }
 
 /// Whether a refusal says that `id` was removed for ever.

@@ -17,7 +17,7 @@ pub use layers::{Layers, Source};
 use outrigger_core::auto_compaction::Retention;
 pub use outrigger_settings::flags::SETTINGS;
 use outrigger_storage::identity::Retirement;
-pub use parse::{LogFormat, host_port};
+pub use parse::LogFormat;
 pub use run_args::RunArgs;
 
 use crate::api::auth::AuthSettings;
@@ -25,7 +25,6 @@ use crate::api::etcd::{Capacity, GatewaySettings};
 use crate::api::{HttpAccess, Identity};
 use crate::audit::AuditSettings;
 use crate::memory::{Budget, Cgroup};
-use crate::net::admin_socket;
 use crate::net::tls::ClientTlsSettings;
 
 /// Every setting of a member, checked, but not yet opened, resolved or bound.
@@ -162,7 +161,7 @@ impl Config {
     pub fn http_access(&self) -> HttpAccess {
         HttpAccess {
             token_file: self.http_token_file.clone(),
-            socket: self.data_dir.join(admin_socket::NAME),
+            socket: self.data_dir.join(outrigger_dial::admin_socket::NAME),
             other_hosts_may_read: self.unauthenticated.clients,
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use outrigger_core::roster::Route;
 use outrigger_core::types::{ClusterId, MemberId};
+use outrigger_proto::id::draw;
 use outrigger_proto::v1::Phase as WirePhase;
 use outrigger_shell::founding;
 use outrigger_shell::joining::{self, Candidates};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 
 use super::new_member::{Bootstrapped, NewMember};
 use super::seeds::Seed;
-use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, draw, seeds};
+use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, seeds};
 use crate::api::refusals::is_tombstoned;
 use crate::handle::lifecycle_commands::{Beginning, Founding, LifecycleCommand, LifecycleRefusal};
 use crate::handle::process_state::Phase;

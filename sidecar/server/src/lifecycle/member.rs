@@ -10,6 +10,7 @@ use outrigger_core::node::{Node, NodeConfig};
 use outrigger_core::roster::Route;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::{Boot, ClusterId, MemberId, ProposalId};
+use outrigger_proto::id::draw;
 use outrigger_shell::callers::{Deadlines, Waiting};
 use outrigger_shell::fault;
 use outrigger_shell::node_loop::NodeLoop;
@@ -26,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::empty::answer;
 use super::hand_over::hand_over;
-use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, data_dir_care, draw, snapshot};
+use super::{Commands, Lifecycle, LifecycleError, Next, by_hand, data_dir_care, snapshot};
 use crate::handle::archive::ArchiveSource;
 use crate::handle::inbox::{INBOX_CAPACITY, NodeHandle, Replies};
 use crate::handle::lifecycle_commands::{LifecycleCommand, LifecycleRefusal};

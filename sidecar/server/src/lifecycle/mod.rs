@@ -27,6 +27,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use arc_swap::ArcSwapOption;
 use outrigger_core::roster::Route;
 use outrigger_core::types::{ClusterId, MemberId};
+use outrigger_proto::id::draw;
 use outrigger_storage::fs::FileSystem;
 use outrigger_storage::identity::{DataDir, Identity, IdentityError};
 use tokio::sync::{mpsc, watch};
@@ -107,12 +108,6 @@ pub struct Lifecycle {
     pub boot_nonce: u64,
     /// Cancelled when the process must stop.
     pub stop: CancellationToken,
-}
-
-/// A new id or nonce: 63 bits, never 0.
-#[must_use]
-pub fn draw() -> u64 {
-    (rand::random::<u64>() >> 1).max(1)
 }
 
 /// The state of the process at its start, which only the disk determines.

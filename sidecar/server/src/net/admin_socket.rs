@@ -6,10 +6,8 @@
 //! process.
 
 use std::convert::Infallible;
-use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,53 +16,19 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
+use outrigger_dial::admin_socket::{Address, NAME};
 use rustix::fs::{Mode, fchmod};
 use socket2::{Domain, SockAddr, Socket, Type};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// The socket's name in the data directory.
-pub const NAME: &str = "admin.sock";
-/// Longest path that a socket's address holds: 108 bytes with the zero at its end (unix(7)).
-const MAX_PATH_BYTES: usize = 107;
 /// Concurrent connections; more wait in the kernel's accept queue.
 const MAX_CONNECTIONS: usize = 64;
 const BACKLOG: i32 = 64;
 /// Pause after a failed accept, for example when the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
-
-/// A socket's path in a form that fits into a socket address.
-#[derive(Debug)]
-struct Address {
-    path: PathBuf,
-    /// A long path is reached through this directory's descriptor, which must stay open while the path is used.
-    _directory: Option<File>,
-}
-
-impl Address {
-    fn of(path: &Path) -> io::Result<Self> {
-        if path.as_os_str().len() <= MAX_PATH_BYTES {
-            return Ok(Self { path: path.to_path_buf(), _directory: None });
-        }
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(io::ErrorKind::InvalidFilename.into());
-        };
-        let directory = File::open(parent)?;
-        let path = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
-        Ok(Self { path, _directory: Some(directory) })
-    }
-}
-
-/// Connects to the socket at `path`, however long the path is.
-///
-/// # Errors
-/// Any I/O error.
-pub async fn connect(path: &Path) -> io::Result<UnixStream> {
-    let address = Address::of(path)?;
-    UnixStream::connect(&address.path).await
-}
 
 /// Listens on `path`, and first removes the socket that a dead process left there.
 fn listen(path: &Path) -> io::Result<UnixListener> {
@@ -147,6 +111,8 @@ async fn accept_all(listener: &UnixListener, routes: &Router, connections: &Grac
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+
+    use outrigger_dial::admin_socket::connect;
 
     use super::*;
 

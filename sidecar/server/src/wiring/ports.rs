@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use outrigger_proto::id::draw;
 use outrigger_proto::v1::peer_server::PeerServer;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -24,7 +25,6 @@ use crate::audit::{AuditLog, Via};
 use crate::config::Config;
 use crate::handle::lifecycle_commands::LifecycleCommand;
 use crate::handle::process_state::ProcessHandle;
-use crate::lifecycle::draw;
 use crate::metrics::Metrics;
 use crate::net::admin_socket;
 use crate::net::listener::{self, Limits};

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use outrigger_core::auth::AuthRefusal;
+use outrigger_proto::refusals::OTHER_HOST;
 use outrigger_text::LogThrottle;
 
-use crate::api::OTHER_HOST;
 use crate::metrics::Metrics;
 
 const LINES_PER_INTERVAL: u32 = 10;

@@ -6,11 +6,11 @@ use outrigger_core::auth::AuthRefusal;
 use outrigger_core::error::{MembershipRefusal, Refusal};
 use outrigger_core::mvcc::{KvRefusal, MAX_COMPARED_KEYS};
 use outrigger_core::values::{NoCopy, Unreadable};
+use outrigger_proto::refusals::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 use tonic::{Code, Status};
 
 use crate::api::auth::Denial;
 use crate::api::refusals::unreadable_code;
-use crate::api::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 
 /// Why a client's call fails.
 #[derive(Clone, Debug, PartialEq, Eq)]

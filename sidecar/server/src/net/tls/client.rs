@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use outrigger_dial::Io;
+use outrigger_proto::refusals::TLS_REQUIRED;
 use rustls::{CertificateError, PeerMisbehaved};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -20,10 +22,8 @@ pub use self::settings::{ClientCertificates, ClientTlsSettings, Plaintext, Serve
 use super::refusals::RefusalLog;
 use super::reload::{LOOK_INTERVAL, Reload as _, Reloader};
 use crate::metrics::Metrics;
-use crate::net::detect::{self, Io, Protocol};
+use crate::net::detect::{self, Protocol};
 
-/// What a plaintext client is told.
-pub const TLS_REQUIRED: &str = "this port requires TLS: connect with https://";
 /// A fatal `internal_error` alert (RFC 8446 §6).
 const INTERNAL_ERROR_ALERT: &[u8] = &[0x15, 3, 3, 0, 2, 2, 80];
 /// How long and how much a refused client may still send. Closing with unread data resets the connection, which can

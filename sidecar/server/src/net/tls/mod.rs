@@ -10,10 +10,8 @@ mod reload;
 
 pub use accept::incoming;
 pub use caller::Caller;
-pub use client::{
-    ClientCertificates, ClientTls, ClientTlsSettings, Plaintext, Secured, ServerCertificate, TLS_REQUIRED,
-};
+pub use client::{ClientCertificates, ClientTls, ClientTlsSettings, Plaintext, Secured, ServerCertificate};
 pub use gate::GateLayer;
-pub use peer::{PeerTls, TlsError};
+pub use peer::PeerTls;
 pub(crate) use refusals::RefusalLog;
 pub use reload::LOOK_INTERVAL;

@@ -215,7 +215,7 @@ async fn messages_arrive_in_order_under_the_sender_that_the_handshake_named() {
 
 /// The outcome of a stream with these requests.
 async fn exchange(at: SocketAddr, requests: Vec<ExchangeRequest>) -> Result<(), tonic::Status> {
-    let channel = dial::connect("peer.test:1", at, None).await.unwrap();
+    let channel = outrigger_dial::connect("peer.test:1", at, None).await.unwrap();
     let mut answers = PeerClient::new(channel).exchange(futures::stream::iter(requests)).await?.into_inner();
     while answers.message().await?.is_some() {}
     Ok(())

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
+use outrigger_proto::refusals;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use tonic::codegen::http::{HeaderName, HeaderValue, Response, StatusCode};
 use tonic::{Code, Status};
 
 use crate::api::etcd::limits::unread;
-use crate::api::refusals;
 use crate::net::listener::Requests;
 
 pub(super) const JSON: &str = "application/json";

@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use outrigger_dial::Io;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,7 @@ use super::limits::PortLimits;
 use super::methods::METHODS;
 use super::observe::Observe;
 use crate::metrics::Metrics;
-use crate::net::detect::{self, Io, Protocol};
+use crate::net::detect::{self, Protocol};
 use crate::net::listener::{Acceptor, Limits, Socket};
 use crate::net::tls::ClientTls;
 

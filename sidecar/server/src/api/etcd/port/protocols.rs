@@ -11,6 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::Watcher;
+use outrigger_dial::Io;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response, Version, header};
@@ -24,7 +25,6 @@ use crate::api::etcd::connection::ConnectionInfo;
 use crate::api::etcd::gateway::Gateway;
 use crate::api::etcd::observe::Observe;
 use crate::metrics::Traffic;
-use crate::net::detect::Io;
 use crate::net::listener::{Connection, Limits};
 
 /// The buffer of an HTTP/1 connection, which must hold a request's headers.

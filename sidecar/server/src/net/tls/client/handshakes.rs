@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
+use outrigger_dial::Io;
 use outrigger_tls::Summary;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -16,8 +17,6 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
-
-use crate::net::detect::Io;
 
 /// What a client may send in a handshake. A hello has about 2 KiB, and so has a large certificate.
 const HANDSHAKE_BYTES: usize = 16 << 10;
