@@ -1,13 +1,12 @@
 """No run destroys the last copy of the files, starts on less than was acknowledged, or takes what another candidate needs."""
 
+import base64
 import json
 import shutil
-import signal
 import tarfile
-from pathlib import Path
 
 import pytest
-from processes import ROOT, holds, run, until
+from processes import ROOT, until
 from puppets import PREFIX, SOCKET, Client, blocked, restart, stop, write
 from servers import b64
 from singleton_files import Host
@@ -17,6 +16,20 @@ RANDOM = "with open({!r}, 'wb') as file: file.write(os.urandom({} << 20))"
 
 def head(hosts):
     return json.loads(json.loads(hosts.outrigger("get", f"{PREFIX}head", "-o", "json").stdout)["kvs"][0]["value"])
+
+
+def keys_below(member, prefix):
+    return [key for key in member.keys() if base64.b64decode(key["key"]).startswith(prefix.encode())]
+
+
+def contents(directory):
+    return {str(path.relative_to(directory)): path.read_bytes() if path.is_file() else None for path in directory.rglob("*")}
+
+
+def unpack_format_1(site, *names):
+    """Unpacks these parts of the files that release 0.4.0 has recorded."""
+    with tarfile.open(ROOT / "tests/releases/7a70a7ce/data/files.tar.gz") as archive:
+        archive.extractall(site.folder, [file for file in archive if file.name.startswith(names)], filter="tar")
 
 
 def another(hosts, number=2, **replacements):
@@ -138,56 +151,34 @@ def test_a_program_that_waits_for_an_import_starts_only_on_files_of_its_own_clus
     Client(restart(hosts, host)).do("assert open('page').read() == 'real'")
 
 
-def test_format_1_is_converted_only_when_no_earlier_wrapper_is_a_candidate_and_survives_a_kill(start):
-    hosts, new = start(SOCKET, "--wait-for-import")
-    stop(new)
-    released = Path(run(["bash", "tests/releases/build.sh", "7a70a7ce", "outrigger"]), "bin/outrigger")
-    old = another(hosts, **{str(new.elect()[0]): released})
-    old.flags.remove("--wait-for-import")
-    old.start()
-    until("the earlier wrapper", old.is_serving)
-    Client(old).do(RANDOM.format("big", 30)).do("global db; db = sqlite3.connect('a.db'); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 7')")
-    big = (old.directory / "big").read_bytes()
-    assert "runs an earlier release" in hosts.files("import", old.directory.parent / "none", "--replace", code=1).error
+@pytest.mark.gate
+def test_the_first_run_converts_format_1_and_keeps_every_file(start, site):
+    unpack_format_1(site, "backup.db", "directory")
+    hosts, host = start(SOCKET, "--wait-for-import", member_flags=[f"--restore-from={site.folder / 'backup.db'}"])
+    stop(host)
+    # The recorded files belong to a RaftCluster's election, and the one here has another name.
+    member, recorded = hosts.members[0], "outrigger.dev/files/_/"
+    for key in keys_below(member, recorded):
+        name = base64.b64decode(key["key"]).decode().replace(recorded, PREFIX)
+        member.call("kv/put", key=b64(name), value=key.get("value", ""))
+    before = contents(hosts.export())
+    assert head(hosts)["format"] == 1 and len(before["large.bin"]) == 70009 and keys_below(member, f"{PREFIX}slots/")
 
-    new.start()
-    until("both candidates", lambda: len(hosts.candidates()) == 2)
-    old.wrapper.child.send_signal(signal.SIGSTOP)
-    old_key = hosts.candidates()[0][2]
-    hosts.members[0].put("job/like-an-earlier-standby", "standby")
-    hosts.outrigger("del", old_key)
-    until("the new wrapper to give way", lambda: "runs an earlier release" in new.wrapper.log())
-    old.wrapper.child.send_signal(signal.SIGCONT)
-    until("the earlier wrapper to queue again", lambda: any(value == old.ip for _, value, _ in hosts.candidates()))
-    hosts.outrigger("del", "job/like-an-earlier-standby")
-    until("the earlier wrapper to lead again", lambda: hosts.election()[1] == old.ip and old.is_serving())
-    assert head(hosts)["format"] == 1 and not new.program_pid()
-
-    stop(old)
-    until("the conversion to begin", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}t"), range_end=b64(f"{PREFIX}u"), count_only=True).get("count"))
-    new.kill()
-    hosts.outrigger("del", "--prefix", "job/")
-    assert (hosts.export() / "big").read_bytes() == big
-    if head(hosts)["format"] == 1:
-        old.start()
-        until("a rollback", old.is_serving)
-        stop(old)
-    new.start()
-    Client(hosts.leader()).do("assert sqlite3.connect('a.db').execute('SELECT * FROM t').fetchall() == [(7,)]")
-    assert head(hosts)["format"] == 2 and (new.directory / "big").read_bytes() == big
-
-    old.start()
-    until("the warning", lambda: any(old.ip in warning for warning in new.report()["warnings"]))
-    restart(hosts, new)
-    holds("the new wrapper to lead", lambda: hosts.election()[1] == new.ip, 2)
+    host.directory = site.folder / "directory"
+    host.start()
+    client = Client(hosts.leader())
+    assert head(hosts)["format"] == 2 and not keys_below(member, f"{PREFIX}slots/")
+    assert contents(hosts.export()) == before
+    # The recorded program's last changes were only in the WAL.
+    client.do("assert sqlite3.connect('wal.db').execute('SELECT min(id), max(id) FROM notes').fetchone() == (5, 29)").do(write("new"))
+    assert (hosts.export() / "new").read_text() == "x"
 
 
 @pytest.mark.gate
-def test_a_directory_of_the_last_release_is_kept_if_the_cluster_has_no_files(start, site):
+def test_a_directory_of_format_1_is_kept_if_the_cluster_has_no_files(start, site):
     hosts, host = start("--wait-for-import")
     stop(host)
-    with tarfile.open(ROOT / "tests/releases/7a70a7ce/data/files.tar.gz") as archive:
-        archive.extractall(site.folder, [file for file in archive if file.name.startswith("directory")], filter="tar")
+    unpack_format_1(site, "directory")
     host.directory = site.folder / "directory"
     host.start()
     until("the refusal", lambda: "the cluster no longer has them" in host.wrapper.log())

@@ -281,7 +281,7 @@ fn format_1_opens_and_is_converted_wherever_the_writer_dies() {
     for survived in 0..4 {
         let (mut run, mut cut) = (Run::open(original.clone()), Cut::at(1));
         let is_converted = (0..survived).any(|_| run.step(&mut cut) == Some(true));
-        // Until then, release 0.4.0 finds all its keys and a head of its format.
+        // Until then, the keys of format 1 are untouched, and the head has that format.
         let is_untouched =
             |(key, value): (&String, &Vec<u8>)| *key == keys().head() || run.keyspace.get(key) == Some(value);
         let format = Head::parse(&run.keyspace[&keys().head()]).unwrap().format;

@@ -32,8 +32,6 @@ pub struct Transaction {
     pub operations: Vec<Operation>,
     /// The head to write with them. A transaction that only deletes garbage has none, so that a full quota accepts it.
     pub(crate) head: Option<Head>,
-    /// A condition beside those of the writer.
-    pub condition: Option<Condition>,
     /// The changes are stored once this transaction has succeeded.
     pub completes_cut: bool,
 }

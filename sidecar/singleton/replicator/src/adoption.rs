@@ -151,19 +151,17 @@ impl<K: Keyspace> Adoption<'_, K> {
             if let Some(token) = store.held_after(on_failure).await? {
                 break token;
             }
-            let unchanged = store.check_candidates(on_failure).await?;
-            let token = store
-                .candidates(on_failure)
-                .await?
-                .kvs
-                .first()
-                .map(|it| (it.key.clone(), it.create_revision));
-            let leads = token
-                .as_ref()
-                .map(|(key, token)| Condition::Created(String::from_utf8_lossy(key).into_owned(), *token));
-            let value = format!("{} {}", token.map_or(0, |(_, token)| token), store.mark());
+            let found = store.candidates(on_failure).await?;
+            let (token, unchanged) = if let Some(leader) = found.kvs.first() {
+                let key = String::from_utf8_lossy(&leader.key).into_owned();
+                (leader.create_revision, Condition::Created(key, leader.create_revision))
+            } else {
+                let revision = found.header.as_ref().map_or(0, |header| header.revision);
+                (0, Condition::NoneCreatedAfter(store.election_prefix(), revision))
+            };
+            let value = format!("{token} {}", store.mark());
             let (compare, success) =
-                (vec![compare(leads.unwrap_or(unchanged))], vec![put(store.keys.hold(), value.into(), 0)]);
+                (vec![compare(unchanged)], vec![put(store.keys.hold(), value.into(), 0)]);
             let request = pb::TxnRequest { compare, success, failure: Vec::new() };
             store.retry(async |keyspace| keyspace.txn(request.clone()).await, on_failure).await?;
         };

@@ -45,12 +45,6 @@ pub enum FilesError {
     /// Another client has deleted the head.
     #[error("the stored files were deleted")]
     Deleted,
-    /// Format 2 would keep that candidate from ever leading.
-    #[error(
-        "the candidate {0:?} runs an earlier release, which cannot read the files as this one stores them: restart it with this release; on \
-         Kubernetes, delete its pod"
-    )]
-    EarlierCandidate(String),
     /// An import needs permission to replace them.
     #[error(
         "the election {election:?} has files already ({count} entries, {bytes} bytes): pass --replace to give them up"

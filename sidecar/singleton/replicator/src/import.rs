@@ -1,7 +1,7 @@
 //! Stores a directory as a new generation. It reads nothing of the previous one, so it can replace damaged files too.
 
 use outrigger_capture::Capture;
-use outrigger_files::{Cut, FORMAT, Fence, Head, LoadError, Writer};
+use outrigger_files::{Cut, Fence, Head, LoadError, Writer};
 
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
@@ -15,7 +15,7 @@ impl<K: Keyspace> Store<K> {
     /// The head that an import would replace, with its revision.
     ///
     /// # Errors
-    /// If files are stored and must not be replaced, or a candidate could not read the import.
+    /// If files are stored and must not be replaced, or the cluster keeps failing.
     pub async fn head_for_import(&mut self, replaces: bool) -> Result<(Head, i64), FilesError> {
         let found = self.get(self.keys.head(), &mut give_up_after(5)).await?;
         let head = match found.as_ref().map(|found| Head::parse(&found.value)) {
@@ -29,9 +29,6 @@ impl<K: Keyspace> Store<K> {
                 count: head.count,
                 bytes: head.bytes,
             });
-        }
-        if head.format != FORMAT {
-            self.check_candidates(&mut give_up_after(5)).await?;
         }
         Ok((head, found.map_or(0, |found| found.mod_revision)))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_capture::{Mirror, Monitor};
-use outrigger_files::{FORMAT, Head, Refusal};
+use outrigger_files::{Head, Refusal};
 use outrigger_settings::singleton::ELECTION;
 use tokio::time::sleep;
 
@@ -57,12 +57,6 @@ impl<K: Keyspace> Files<K> {
                 self.status.block("the program is stopped for `kubectl outrigger adopt --undo`: if that has ended, run it again");
                 sleep(IMPORT_PAUSE).await;
                 continue;
-            }
-            if head
-                .as_ref()
-                .is_none_or(|head| Head::parse(&head.value).is_ok_and(|head| head.format != FORMAT))
-            {
-                store.check_candidates(&mut on_failure).await?;
             }
             let stored =
                 head.as_ref().and_then(|head| Head::parse(&head.value).ok()).filter(|head| head.cut > 0);

@@ -17,7 +17,7 @@ use crate::error::{Failure, FilesError};
 use crate::keyspace::Keyspace;
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
-use crate::store::{Store, is_earlier, name_of};
+use crate::store::Store;
 use crate::unix_time;
 
 /// How soon a change is stored if no output waits for it.
@@ -203,15 +203,8 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     async fn check(&mut self) -> Result<(), FilesError> {
         drop(self.files.directory.repair_marks());
-        let Ok(candidates) = self.store.candidates(&mut Err).await else { return Ok(()) };
-        let earlier = candidates.kvs.iter().find(|candidate| is_earlier(candidate)).map(name_of);
         let tree = &self.capture.tree;
-        self.files.status.set_findings(
-            &self.capture.findings(NAMED_FILES),
-            earlier,
-            tree.needed_bytes(),
-            self.quota,
-        );
+        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), tree.needed_bytes(), self.quota);
         let Ok(count) = self.store.count(tree.head().generation, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {
             return Ok(());

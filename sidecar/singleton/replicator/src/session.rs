@@ -5,7 +5,6 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use outrigger_capture::{Handover, Monitor, Program, Relayed};
 use outrigger_files::Fence;
@@ -17,9 +16,6 @@ use crate::error::FilesError;
 use crate::keyspace::Keyspace;
 use crate::replicate::Replicator;
 use crate::status::Status;
-
-/// Two candidates that both give way must not keep the cluster busy.
-const YIELD_PAUSE: Duration = Duration::from_millis(200);
 
 /// How far a session is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,11 +74,7 @@ impl<K: Keyspace> Files<K> {
         let files = Arc::clone(self);
         let run = move || {
             let replicate = async {
-                let started = Replicator::start(&files, Arc::clone(&monitor), fence).await;
-                if let Err(FilesError::EarlierCandidate(_)) = started {
-                    tokio::time::sleep(YIELD_PAUSE).await;
-                }
-                let replicator = started?;
+                let replicator = Replicator::start(&files, Arc::clone(&monitor), fence).await?;
                 stage.send_replace(Stage::Serving);
                 // What the init containers change is stored as one cut, or not at all.
                 if program_starts.await.is_err() {
@@ -100,10 +92,7 @@ impl<K: Keyspace> Files<K> {
             monitor.end();
             if let Some(error) = failure {
                 (files.options.log)(&outrigger_text::error_chain(&error));
-                let gives_way = matches!(
-                    error,
-                    FilesError::Superseded(_) | FilesError::Deleted | FilesError::EarlierCandidate(_)
-                );
+                let gives_way = matches!(error, FilesError::Superseded(_) | FilesError::Deleted);
                 stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
             }
             runtime.shutdown_background();

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outrigger_capture::Mirror;
-use outrigger_files::{FORMAT, Head, Operation, Position};
-use outrigger_proto::etcdserverpb as pb;
+use outrigger_files::{FORMAT, Head, Position};
 use tokio::sync::oneshot;
 
 use crate::candidate::Files;
 use crate::error::{Failure, FailureKind, FilesError};
 use crate::follow::Follower;
 use crate::keyspace::Keyspace;
-use crate::store::{Store, give_up_after, is_earlier, request_of};
+use crate::store::{Store, give_up_after};
 
 /// How often a standby reads the head.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -120,7 +119,7 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         };
         let stored = Position { cluster: moment.cluster, origin: head.origin, cut: head.cut };
         files.directory.remember(|known| known.after_seeing(stored))?;
-        if head.format != FORMAT || head.cut == 0 || expel_earlier(files, store).await.is_err() {
+        if head.format != FORMAT || head.cut == 0 {
             return Ok(false);
         }
         let is_due = match mirror.as_ref().filter(|mirror| mirror.is_verified()) {
@@ -153,16 +152,4 @@ impl<'a, K: Keyspace> Standby<'a, K> {
             self.warned = Some((warning, Instant::now()));
         }
     }
-}
-
-/// A wrapper of an earlier release cannot start the program on these files, and would keep the leadership for ever.
-async fn expel_earlier<K: Keyspace>(files: &Files<K>, store: &mut Store<K>) -> Result<(), Failure> {
-    let candidates = store.candidates(&mut Err).await?;
-    let Some(leader) = candidates.kvs.first().filter(|leader| is_earlier(leader)) else { return Ok(()) };
-    let key = String::from_utf8_lossy(&leader.key).into_owned();
-    (files.options.log)(&format!(
-        "{key} is of an earlier release, which cannot read the files: sending it to the back of the queue"
-    ));
-    let success = vec![request_of(Operation::Delete { key, end: String::new() })];
-    store.keyspace.txn(pb::TxnRequest { success, ..Default::default() }).await.map(drop)
 }

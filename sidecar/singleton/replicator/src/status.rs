@@ -8,8 +8,6 @@ use outrigger_capture::{Findings, Monitor};
 use outrigger_settings::files::Report;
 use parking_lot::Mutex;
 
-use crate::error::FilesError;
-
 /// A Raft election or a restart of the sidecar takes less, and is no news.
 const STALL: Duration = Duration::from_secs(5);
 /// A call that has waited this long can make a probe time out.
@@ -139,9 +137,8 @@ impl Status {
         shared.dropped = Some((Instant::now(), for_report));
     }
 
-    /// `earlier` is a candidate that cannot read the files, and `needed` is what the quota counts for them.
-    pub(crate) fn set_findings(&self, findings: &Findings, earlier: Option<String>, needed: u64, quota: u64) {
-        let earlier = earlier.map(|name| FilesError::EarlierCandidate(name).to_string());
+    /// `needed` is what the quota counts for the files.
+    pub(crate) fn set_findings(&self, findings: &Findings, needed: u64, quota: u64) {
         let outside = findings.outside.iter().map(|path| {
             format!("the program writes the database {path:?}, which is outside the stored directory, so a failover would lose it: move it there")
         });
@@ -174,8 +171,7 @@ impl Status {
             .iter()
             .filter(|(since, _)| since.elapsed() < DROPPED_FOR)
             .map(|(_, text)| text.clone());
-        let warnings: Vec<String> =
-            dropped.chain(earlier).chain(outside).chain(unreported).chain(crowded).collect();
+        let warnings: Vec<String> = dropped.chain(outside).chain(unreported).chain(crowded).collect();
         for warning in warnings.iter().filter(|warning| !shared.report.warnings.contains(warning)) {
             (self.log)(&format!("warning: {warning}"));
         }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use outrigger_capture::Capture;
-use outrigger_files::{Condition, Cut, FORMAT, Keys, Operation, Transaction, Writer};
+use outrigger_files::{Condition, Cut, Keys, Operation, Transaction, Writer};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
-use outrigger_settings::singleton::{Phase, reads_format_2};
+use outrigger_settings::singleton::Phase;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
@@ -91,21 +91,6 @@ impl<K: Keyspace> Store<K> {
             .await
     }
 
-    /// Fails if a candidate cannot read format 2. Returns the condition that none has joined since.
-    pub(crate) async fn check_candidates(
-        &mut self,
-        on_failure: OnFailure<'_>,
-    ) -> Result<Condition, FilesError> {
-        let found = self.candidates(on_failure).await?;
-        if let Some(earlier) = found.kvs.iter().find(|candidate| is_earlier(candidate)) {
-            return Err(FilesError::EarlierCandidate(name_of(earlier)));
-        }
-        Ok(Condition::NoneCreatedAfter(
-            self.election_prefix(),
-            found.header.map_or(0, |header| header.revision),
-        ))
-    }
-
     /// Carries out a cut's transactions up to the one that completes it, or to its last. So a second call deletes its garbage.
     pub(crate) async fn advance(
         &mut self,
@@ -114,12 +99,8 @@ impl<K: Keyspace> Store<K> {
         capture: &mut Capture,
         on_failure: OnFailure<'_>,
     ) -> Result<(), FilesError> {
-        let changes_format = capture.tree.head().format != FORMAT;
-        while let Some(mut transaction) = capture.next_transaction(cut, &self.keys)? {
+        while let Some(transaction) = capture.next_transaction(cut, &self.keys)? {
             let completes_cut = transaction.completes_cut;
-            if completes_cut && changes_format {
-                transaction.condition = Some(self.check_candidates(on_failure).await?);
-            }
             self.commit(writer, transaction, on_failure).await?;
             if completes_cut {
                 break;
@@ -132,17 +113,12 @@ impl<K: Keyspace> Store<K> {
     pub(crate) async fn commit(
         &mut self,
         writer: &mut Writer,
-        mut transaction: Transaction,
+        transaction: Transaction,
         on_failure: OnFailure<'_>,
     ) -> Result<i64, FilesError> {
         let head = pb::RangeRequest { key: self.keys.head().into(), ..Default::default() };
         let request = pb::TxnRequest {
-            compare: writer
-                .conditions()
-                .into_iter()
-                .chain(transaction.condition.take())
-                .map(compare)
-                .collect(),
+            compare: writer.conditions().into_iter().map(compare).collect(),
             success: writer.begin(transaction).into_iter().map(request_of).collect(),
             failure: vec![pb::RequestOp { request: Some(Request::RequestRange(head)) }],
         };
@@ -163,14 +139,9 @@ impl<K: Keyspace> Store<K> {
         Ok(head.mod_revision)
     }
 
-    fn election_prefix(&self) -> String {
+    pub(crate) fn election_prefix(&self) -> String {
         format!("{}/", self.election)
     }
-}
-
-/// Whether a candidate is of a release that cannot read format 2.
-pub(crate) fn is_earlier(candidate: &KeyValue) -> bool {
-    !reads_format_2(&candidate.key)
 }
 
 pub(crate) fn name_of(candidate: &KeyValue) -> String {
@@ -192,7 +163,7 @@ pub(crate) fn below(prefix: &str) -> pb::RangeRequest {
     pb::RangeRequest { key: prefix.to_owned().into(), range_end: end.into(), ..Default::default() }
 }
 
-pub(crate) fn request_of(operation: Operation) -> pb::RequestOp {
+fn request_of(operation: Operation) -> pb::RequestOp {
     match operation {
         Operation::Put { key, value } => put(key, value, 0),
         Operation::Delete { key, end } => {

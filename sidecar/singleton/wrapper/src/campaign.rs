@@ -25,7 +25,7 @@ pub(super) struct Candidacy {
     pub(super) election: String,
     /// The candidate's name, with which its value begins.
     pub(super) name: String,
-    /// Where its gate listens while it leads. The key names them, because earlier releases parse the value.
+    /// Where its gate listens while it leads. The key names them, because the value has only the name and the phase.
     pub(super) entrances: Vec<Entrance>,
     pub(super) is_in_pod: bool,
     /// Records the key for the container's next process.

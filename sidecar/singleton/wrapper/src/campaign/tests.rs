@@ -275,7 +275,8 @@ async fn a_successor_gets_clients_only_while_it_serves_and_then_has_no_successor
     for (program, expected) in [(starting, &awaited), (running(), &serving), (stopping, &awaited)] {
         assert_eq!(run_with([None, Some(program)], false).await, [expected.clone(), awaited.clone()]);
     }
-    assert!(outrigger_settings::singleton::reads_format_2(&link.cluster().keys[0].key));
+    // A standby of 0.5.0 deletes the key of a leader without this suffix.
+    assert!(link.cluster().keys[0].key.ends_with(b"-2"));
 }
 
 #[tokio::test(start_paused = true)]
