@@ -1,4 +1,4 @@
-//! What the operator and `outrigger elect` share about a singleton's files: the patterns of `ignore`, and the wrapper's report.
+//! What the operator and `outrigger elect` share about a singleton's files: their size limit, the patterns of `ignore`, and the wrapper's report.
 //!
 //! A pod keeps its wrapper until it is recreated, so the two can be of different releases. Fields are only added, and have defaults.
 
@@ -6,6 +6,9 @@ use std::path::Path;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use serde::{Deserialize, Serialize};
+
+/// The size of all files together, in whole blocks and without their holes. A million files that have 20 GiB fit.
+pub const MAX_BYTES: u64 = 25 << 30;
 
 /// The variable that names the RaftCluster whose files these are. It is no flag, because a pinned sidecar image may not know it.
 pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";

@@ -1,8 +1,8 @@
 //! Sizes the quota, the members' volumes and the container's resources for a singleton's files, as docs/guides/singleton-files.md does.
 
-use outrigger_files::MAX_BYTES;
 use outrigger_resources::crd::spec::volume_bytes;
 use outrigger_resources::crd::{ConsensusSpec, StorageSpec, quantity};
+use outrigger_settings::files::MAX_BYTES;
 use outrigger_settings::memory::MIN_LIMIT_BYTES;
 use serde_json::{Map, Value, json};
 

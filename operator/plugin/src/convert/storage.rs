@@ -1,7 +1,7 @@
 //! Carries the PVC of a singleton's files over to `spec.storage`. Its class and annotations may be what encrypts the data.
 
-use outrigger_files::MAX_BYTES;
 use outrigger_resources::cluster::build::INSTANCE_LABEL;
+use outrigger_settings::files::MAX_BYTES;
 use serde_json::{Map, Value, json};
 
 use super::workload::{deletes_claims, own_metadata, pod_volume};

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outrigger_files::{
-    Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_BYTES, MAX_COUNT, NameChanges, Names,
-    Provenance, ROOT, Table, Transaction, Tree,
+    Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_COUNT, NameChanges, Names, Provenance,
+    ROOT, Table, Transaction, Tree,
 };
-use outrigger_settings::files::Ignore;
+use outrigger_settings::files::{Ignore, MAX_BYTES};
 
 use self::rewrites::Rewrites;
 use self::stop::Stopped;

@@ -30,5 +30,5 @@ pub use load::{Loaded, Loader, Read};
 pub use names::{Difference, Names};
 pub use record::{Entry, Kind, Name, Patch, ROOT};
 pub use table::{Extent, Swap, Table, use_swap};
-pub use tree::{LimitError, MAX_BYTES, MAX_COUNT, MAX_LINKS, MAX_SIZE, Spool, Tree};
+pub use tree::{LimitError, MAX_COUNT, MAX_LINKS, MAX_SIZE, Spool, Tree};
 pub use writer::{Condition, Fence, Operation, Superseded, Transaction, Writer};

@@ -16,8 +16,6 @@ use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Head, KEY_BYTES, Stored};
 use crate::record::Entry;
 use crate::table::{Extent, Table};
 
-/// The size of all files together, in whole blocks and without their holes. A million files that have 20 GiB fit.
-pub const MAX_BYTES: u64 = 25 << 30;
 /// The number of files, directories and links.
 pub const MAX_COUNT: u64 = 1_250_000;
 /// The length of one file, with its holes.
@@ -35,7 +33,7 @@ const BLOCKS: usize = (CHUNK_BYTES / BLOCK_BYTES) as usize;
 /// Why the staged changes cannot be stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitError {
-    /// See [`MAX_BYTES`].
+    /// See [`MAX_BYTES`](outrigger_settings::files::MAX_BYTES).
     #[error("the files take {} MiB, over the limit of 25 GiB, and the largest is {largest:?}: remove or ignore some", bytes.div_ceil(1 << 20))]
     Bytes {
         /// The size that was found.

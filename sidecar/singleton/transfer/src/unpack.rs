@@ -11,7 +11,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use outrigger_files::{MAX_BYTES, MAX_COUNT, Table};
+use outrigger_files::{MAX_COUNT, Table};
+use outrigger_settings::files::MAX_BYTES;
 use outrigger_text::error_chain;
 use serde::{Deserialize, Serialize};
 use tar::{EntryType, Header};

@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, MAX_BYTES, MAX_LINKS, MAX_SIZE, Piece};
+use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, MAX_LINKS, MAX_SIZE, Piece};
+use outrigger_settings::files::MAX_BYTES;
 use rustix::fs::OFlags;
 
 use super::Capture;
