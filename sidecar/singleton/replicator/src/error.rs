@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use outrigger_capture::{CaptureError, DirectoryError, FilterError};
 use outrigger_files::{LimitError, LoadError, Refusal, Superseded};
 use outrigger_gate::ListenError;
+use tonic::Code;
 
 /// Why a singleton's files cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -93,4 +94,12 @@ pub enum FailureKind {
     Compacted,
     /// Anything else.
     Other,
+}
+
+impl FailureKind {
+    /// Classifies a gRPC error that is not temporary. Only its text tells a compacted revision from a future one.
+    #[must_use]
+    pub fn of_refusal(code: Code, text: &str) -> Self {
+        if code == Code::OutOfRange && text.contains("compacted") { Self::Compacted } else { Self::Other }
+    }
 }

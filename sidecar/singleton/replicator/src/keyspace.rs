@@ -1,4 +1,4 @@
-//! What the files need from the cluster. The command line has the endpoints, the credentials and the failover between members.
+//! What the files need from the cluster. An implementation has the endpoints, the credentials and the failover between members.
 
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;

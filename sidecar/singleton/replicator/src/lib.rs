@@ -2,7 +2,7 @@
 //!
 //! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a
 //! [`Session`] with a thread that stores the changes.
-//! [`import`], [`Adoption`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`].
+//! [`import`], [`Adoption`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`], usually [`Members`].
 
 mod adoption;
 mod candidate;
@@ -11,6 +11,7 @@ mod error;
 mod follow;
 mod import;
 mod keyspace;
+mod members;
 mod owner;
 mod prepare;
 mod quota;
@@ -28,6 +29,7 @@ pub use download::{Download, Downloaded};
 pub use error::{Failure, FailureKind, FilesError};
 pub use import::import;
 pub use keyspace::Keyspace;
+pub use members::{MAX_RESPONSE_BYTES, Members};
 pub use session::{Session, Stage, Stored};
 pub use status::Status;
 pub use store::{OnFailure, Store, compare, give_up_after, put};

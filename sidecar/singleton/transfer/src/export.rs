@@ -6,11 +6,10 @@ use std::path::Path;
 
 use outrigger_connect::{ConnectError, Endpoints};
 use outrigger_files::{Head, Keys};
-use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Store, give_up_after};
+use outrigger_replicator::{Download, Downloaded, FailureKind, FilesError, Members, Store, give_up_after};
 use outrigger_text::PathError;
 
 use super::archive::{self, Scratch};
-use super::members::Members;
 use crate::error::{TransferError, failed};
 
 /// A busy cluster can compact the revision while it is read.

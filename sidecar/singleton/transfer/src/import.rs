@@ -10,10 +10,9 @@ use outrigger_capture::Capture;
 use outrigger_connect::{Endpoints, first_answer};
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
-use outrigger_replicator::{Keyspace as _, Store, compare, give_up_after, put};
+use outrigger_replicator::{Keyspace as _, Members, Store, compare, give_up_after, put};
 use pb::lease_client::LeaseClient;
 
-use super::members::Members;
 use super::{archive, source};
 use crate::error::{TransferError, failed};
 use crate::options::ImportOptions;

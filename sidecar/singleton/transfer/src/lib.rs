@@ -1,13 +1,12 @@
 //! Carries a singleton's files to and from the cluster's members.
 //!
-//! [`Members`] sends the replicator's requests. [`import()`] and [`export()`] convert between the stored files and a directory or a tar archive.
+//! [`import()`] and [`export()`] convert between the stored files and a directory or a tar archive.
 
 mod adoption;
 mod archive;
 mod error;
 mod export;
 mod import;
-mod members;
 mod options;
 mod pax;
 mod source;
@@ -18,6 +17,5 @@ pub use adoption::{Adoption, adoption};
 pub use error::TransferError;
 pub use export::{Export, export, status};
 pub use import::{Imported, accept, import};
-pub use members::Members;
 pub use options::ImportOptions;
 pub use tunnel::{Tunnel, connect};

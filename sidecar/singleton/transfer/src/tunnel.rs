@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
-use outrigger_replicator::{Failure, FailureKind, FilesError, Keyspace};
+use outrigger_replicator::{Failure, FailureKind, FilesError, Keyspace, MAX_RESPONSE_BYTES};
 use outrigger_settings::CLIENT_PORT;
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
@@ -16,8 +16,6 @@ use tokio::io::{BufReader, copy_buf, join, stdin, stdout};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-
-use crate::members::MAX_RESPONSE_BYTES;
 
 const BUFFER_BYTES: usize = 1 << 20;
 /// A member that answers no ping for this long is given up. A slow link has a few MiB in front of the answer.
@@ -86,10 +84,8 @@ fn failure(status: Status) -> Failure {
         || status.message().contains("too many requests");
     let kind = if is_response && is_busy {
         FailureKind::Temporary
-    } else if status.code() == Code::OutOfRange && status.message().contains("compacted") {
-        FailureKind::Compacted
     } else {
-        FailureKind::Other
+        FailureKind::of_refusal(status.code(), status.message())
     };
     Failure { kind, error: format!("a request to the member has failed: {}", status.message()).into() }
 }

@@ -33,10 +33,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_connect::Endpoints;
-use outrigger_replicator::Status;
+use outrigger_replicator::{Members, Status};
 use outrigger_settings::singleton::{Container, VARIABLE};
 use outrigger_text::error_chain;
-use outrigger_transfer::Members;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;

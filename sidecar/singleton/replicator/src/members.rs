@@ -5,16 +5,19 @@ use std::time::{Duration, Instant};
 use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints};
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
-use outrigger_replicator::{Failure, FailureKind, FilesError, Keyspace};
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
+
+use crate::error::{Failure, FailureKind, FilesError};
+use crate::keyspace::Keyspace;
 
 /// A member that hangs must leave time to turn to another one. It doubles with each failure in a row, up to `--timeout`.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A failure in the middle of a download may start it again, so a busy member gets more time.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
-pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// The largest response that a [`Keyspace`] must be able to decode.
+pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The replicator's [`Keyspace`] on the members of a cluster.
@@ -45,7 +48,7 @@ impl Members {
     }
 
     /// The same, with a line for `note` every ten seconds of a transfer.
-    pub(super) fn noting(endpoints: &Endpoints, note: fn(&str)) -> Self {
+    pub fn noting(endpoints: &Endpoints, note: fn(&str)) -> Self {
         Self { progress: Some(Progress { note, bytes: 0, noted_at: Instant::now() }), ..Self::new(endpoints) }
     }
 
@@ -59,7 +62,7 @@ impl Members {
     }
 
     /// One attempt. After a failure, the next one goes to another member.
-    pub(super) async fn call<T>(
+    pub async fn call<T>(
         &mut self,
         request: impl AsyncFnOnce(ClientChannel) -> Result<T, Status>,
     ) -> Result<T, Failure> {
@@ -107,9 +110,8 @@ impl Members {
             FailureKind::Temporary
         } else if error.is_denied() {
             FailureKind::Denied
-        } else if matches!(&error, ConnectError::Refused { code: Code::OutOfRange, text, .. } if text.contains("compacted"))
-        {
-            FailureKind::Compacted
+        } else if let ConnectError::Refused { code, text, .. } = &error {
+            FailureKind::of_refusal(*code, text)
         } else {
             FailureKind::Other
         };
