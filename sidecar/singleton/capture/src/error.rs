@@ -102,11 +102,3 @@ impl DirectoryError {
         move |error| Self::Io { path, error }
     }
 }
-
-/// The program cannot run under the filter.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the program's system calls cannot be filtered ({0}), so its outgoing traffic could not wait for its files: use a runtime with seccomp \
-     listeners and Linux 5.8 or later, or set singleton.files.gateOnly (--gate-only) if only the gate's responses must wait"
-)]
-pub struct FilterError(pub(crate) io::Error);

@@ -14,13 +14,12 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use outrigger_files::{Changes, Inode, WatchId};
-use outrigger_seccomp::{Listener, Notification};
+use outrigger_seccomp::{Handover, Listener, Notification};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::survey::Written;
 use self::writes::Writes;
 use crate::error::CaptureError;
-use crate::filter::Handover;
 use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
 use crate::threads::inode_of;

@@ -3,9 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use outrigger_capture::{CaptureError, DirectoryError, FilterError};
+use outrigger_capture::{CaptureError, DirectoryError};
 use outrigger_files::{LimitError, LoadError, Refusal, Superseded};
 use outrigger_gate::ListenError;
+use outrigger_seccomp::FilterError;
 use tonic::Code;
 
 /// Why a singleton's files cannot be stored or read.

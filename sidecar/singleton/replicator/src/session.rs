@@ -6,9 +6,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use outrigger_capture::{Handover, Monitor, Program, Relayed};
+use outrigger_capture::{Monitor, Program, Relayed};
 use outrigger_files::Fence;
 use outrigger_gate::Barrier;
+use outrigger_seccomp::Handover;
 use tokio::sync::{oneshot, watch};
 
 use crate::candidate::Files;
@@ -120,7 +121,7 @@ impl Session {
         drop(self.stage.wait_for(|stage| *stage != Stage::Preparing).await);
     }
 
-    /// Prepares for the program's start, and begins to store changes. Returns the name for [`enter_filter`](outrigger_capture::enter_filter), if it is to be filtered.
+    /// Prepares for the program's start, and begins to store changes. Returns the name for [`enter_filter`](outrigger_seccomp::enter_filter), if it is to be filtered.
     ///
     /// # Errors
     /// If the process has no thread or descriptor left.

@@ -5,10 +5,16 @@
 
 mod call;
 mod filter;
+#[forbid(unsafe_code)]
+mod handover;
 mod listener;
+#[forbid(unsafe_code)]
+mod shells;
 mod tracee;
 
 pub use call::{Call, Length, Position};
 pub use filter::{Installed, install};
+pub use handover::{FilterError, Handover, check_filter, enter_filter};
 pub use listener::{Listener, Notification, Response};
+pub use shells::{follow_shells, resume_shell};
 pub use tracee::{Stop, Tracee};

@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 
-use outrigger_capture::FilterError;
 use outrigger_connect::ConnectError;
 use outrigger_replicator::FilesError;
+use outrigger_seccomp::FilterError;
 use outrigger_settings::singleton::VARIABLE;
 use rustix::io::Errno;
 use rustix::process::Pid;

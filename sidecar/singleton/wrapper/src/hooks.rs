@@ -70,7 +70,7 @@ pub fn hook(verb: Hook) -> Result<()> {
                 ));
                 log::flush();
             }
-            scheduling.filter.as_deref().map(outrigger_capture::enter_filter).transpose()?;
+            scheduling.filter.as_deref().map(outrigger_seccomp::enter_filter).transpose()?;
             exec(&command, None)
         }
         Hook::Watchdog(args) => watchdog::run(&args),

@@ -107,12 +107,12 @@ fn read_deadline(wrapper: &mut UnixStream) -> io::Result<Duration> {
 /// Reaps children, and ends this process after the last one.
 fn reap(main: Pid, mut wrapper: Option<UnixStream>, is_filtered: bool) {
     if is_filtered {
-        outrigger_capture::follow_shells(main.as_raw_pid());
+        outrigger_seccomp::follow_shells(main.as_raw_pid());
     }
     let mut code = u8::MAX;
     loop {
         match rustix::process::wait(WaitOptions::empty()) {
-            Ok(Some((pid, status))) if outrigger_capture::resume_shell(pid.as_raw_pid(), status.as_raw()) => {
+            Ok(Some((pid, status))) if outrigger_seccomp::resume_shell(pid.as_raw_pid(), status.as_raw()) => {
             }
             Ok(Some((pid, status))) if pid == main => {
                 code = processes::exit_code(status);

@@ -7,10 +7,11 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
 
-use outrigger_seccomp::{Call, Stop, Tracee};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::filter::try_filter;
+use crate::call::Call;
+use crate::handover::try_filter;
+use crate::tracee::{Stop, Tracee};
 
 /// The shells, and the programs that commonly stand before one.
 const SHELLS: [&str; 12] =
@@ -51,7 +52,7 @@ fn would_block(process: i32, call: Call) -> bool {
     let Call::Write { fd, .. } = call else { return false };
     let path = format!("/proc/{process}/fd/{fd}");
     fs::metadata(&path).is_ok_and(|target| target.file_type().is_fifo())
-        && OpenOptions::new().write(true).custom_flags(nix::libc::O_NONBLOCK).open(&path).is_ok_and(|pipe| {
+        && OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(&path).is_ok_and(|pipe| {
             poll(&mut [PollFd::new(&pipe, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
         })
 }

@@ -8,13 +8,21 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::sync::mpsc;
 
-use outrigger_seccomp::{Installed, Listener};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags,
 };
 
-use crate::error::FilterError;
+use crate::filter::{Installed, install};
+use crate::listener::Listener;
+
+/// The program cannot run under the filter.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the program's system calls cannot be filtered ({0}), so its outgoing traffic could not wait for its files: use a runtime with seccomp \
+     listeners and Linux 5.8 or later, or set singleton.files.gateOnly (--gate-only) if only the gate's responses must wait"
+)]
+pub struct FilterError(io::Error);
 
 /// Tries the filter on a thread of its own. Returns whether the program will run with `no_new_privs`.
 ///
@@ -25,7 +33,7 @@ pub fn check_filter() -> Result<bool, FilterError> {
 }
 
 pub(crate) fn try_filter() -> io::Result<Installed> {
-    let thread = std::thread::Builder::new().spawn(outrigger_seccomp::install)?;
+    let thread = std::thread::Builder::new().spawn(install)?;
     thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
 }
 
@@ -40,7 +48,7 @@ pub fn enter_filter(name: &str) -> Result<(), FilterError> {
         let (sender, installed) = mpsc::channel::<OwnedFd>();
         let send = move || send_descriptor(&wrapper, &installed.recv().map_err(io::Error::other)?);
         let thread = std::thread::Builder::new().spawn(send)?;
-        sender.send(outrigger_seccomp::install()?.listener).map_err(io::Error::other)?;
+        sender.send(install()?.listener).map_err(io::Error::other)?;
         thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
     };
     enter().map_err(FilterError)
@@ -75,7 +83,7 @@ impl Handover {
     }
 
     /// Waits for the listener. Any local process can connect to an abstract socket, so those of other users are turned away.
-    pub(crate) fn accept(self) -> io::Result<Option<Listener>> {
+    pub fn accept(self) -> io::Result<Option<Listener>> {
         loop {
             let (stream, _) = self.socket.accept()?;
             if rustix::net::sockopt::socket_peercred(&stream)?.uid == rustix::process::geteuid() {
