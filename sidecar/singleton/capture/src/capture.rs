@@ -16,20 +16,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outrigger_files::{
-    Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_COUNT, NameChanges, Names, Provenance,
-    ROOT, Table, Transaction, Tree,
+    Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_COUNT, NameChanges, Names, ROOT, Table,
+    Transaction, Tree,
 };
 use outrigger_settings::files::{Ignore, MAX_BYTES};
 
 use self::rewrites::Rewrites;
 use self::stop::Stopped;
 use crate::error::CaptureError;
-use crate::mirror::Mirror;
 use crate::monitor::{Monitor, Waiter};
 use crate::namespace::Namespace;
 use crate::scope::Scope;
 use crate::spool::{FileSpool, Reread};
-use crate::witness::Witness;
 
 /// After this many rounds and this time, the program's processes are stopped for the rest of the attempt.
 const STOP_AFTER: (u32, Duration) = (4, Duration::from_millis(10));
@@ -84,21 +82,6 @@ pub struct Findings {
 }
 
 impl Capture {
-    /// Follows a directory from its mirror's state on. Unless that is verified, or if the tree is new, all files are read.
-    #[must_use]
-    pub fn new(mirror: Mirror) -> Self {
-        let is_verified = mirror.is_verified();
-        let Mirror { tree, witness: Witness { namespace, is_exact, .. }, .. } = mirror;
-        let mut capture = Self::of(tree, namespace);
-        if !is_verified || !is_exact {
-            capture.namespace.doubt_all_names();
-        }
-        if !is_verified || capture.tree.is_new() {
-            capture.doubt_all();
-        }
-        capture
-    }
-
     /// Reads a directory that is to be imported, without writing to it. Storing it reads the files again.
     ///
     /// # Errors
@@ -125,7 +108,9 @@ impl Capture {
         Ok(capture)
     }
 
-    fn of(tree: Tree, namespace: Namespace) -> Self {
+    /// Follows a directory that has this tree. Only what changes or is doubted from now on is read.
+    #[must_use]
+    pub fn of(tree: Tree, namespace: Namespace) -> Self {
         Self {
             tree,
             spool: FileSpool::new(namespace.monitor.scope.root.clone()),
@@ -144,16 +129,15 @@ impl Capture {
         }
     }
 
-    /// Ends the run with a mirror that is watched for the next one, if the program is gone and all its changes are stored.
-    pub fn retire(&mut self, next: Arc<Monitor>, provenance: Provenance) -> Option<Mirror> {
+    /// Ends the run, and returns its state with the watches moved to the next monitor, if the program is gone and all its changes are stored.
+    pub fn retire(&mut self, next: Arc<Monitor>) -> Option<(Tree, Namespace)> {
         if !self.monitor.pass_watches(&next) {
             return None;
         }
         let empty = Namespace::new(Arc::clone(&self.monitor), Names::default());
         let mut namespace = std::mem::replace(&mut self.namespace, empty);
         namespace.monitor = next;
-        let (tree, witness) = (std::mem::take(&mut self.tree), Witness::of(namespace, true));
-        Some(Mirror { tree, provenance, cleanup: Cut::default(), witness, stale: rangemap::RangeSet::new() })
+        Some((std::mem::take(&mut self.tree), namespace))
     }
 
     /// The next transaction of a cut. See [`Cut::next`].
@@ -380,7 +364,8 @@ impl Capture {
         Ok(has_changed)
     }
 
-    fn doubt_all(&mut self) {
+    /// Makes the next cut compare every stored file in full.
+    pub fn doubt_all(&mut self) {
         self.doubts = self.tree.entries().keys().map(|file| (file, Doubt::All)).collect();
     }
 

@@ -3,10 +3,10 @@
 use std::fs::{File, Metadata};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
-use outrigger_files::{BLOCK_BYTES, CHUNK_BYTES, Piece};
+use outrigger_files::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Entry, Hashes, Piece};
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 
@@ -83,6 +83,33 @@ impl Source<'_> {
             Err(_) => offset,
         }
     }
+}
+
+/// Makes the hashes describe a file as it is on disk. `note` gets each chunk, and whether it has differed.
+///
+/// # Errors
+/// If the file cannot be read, or has more links than its entry.
+pub fn compare_file(
+    path: &Path,
+    entry: &Entry,
+    (hashes, buffer): (&mut Hashes, &mut Vec<u8>),
+    note: &mut impl FnMut(ChunkId, bool),
+) -> io::Result<()> {
+    let opened = open(path, OFlags::empty())?.filter(|(_, found)| found.nlink() <= entry.names.len() as u64);
+    let (handle, _) = opened.ok_or_else(|| io::Error::other("it was removed or linked"))?;
+    Source { handle: &handle, file: entry.file, size: entry.size }.read(&(0..u64::MAX), buffer, |part| {
+        match part {
+            Part::Data(piece) => {
+                note(ChunkId::at(entry.file, piece.range.start), !hashes.learn(&piece).is_empty())
+            }
+            Part::Hole(range) => {
+                while let Some(chunk) = hashes.clear_first(ChunkId::within(entry.file, &range)) {
+                    note(chunk, true);
+                }
+            }
+        }
+        Ok(())
+    })
 }
 
 /// Opens a path for reading, without following a link at its end or waiting for a FIFO's writer. Returns `None` if no such thing is there.

@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CaptureError, DirectoryError};
-use crate::mirror::Mirror;
 use crate::monitor::Monitor;
 use crate::scope::{OWN, Scope};
 use crate::swap::swap_within;
@@ -171,13 +170,13 @@ impl Directory {
         paths.into_iter().find(|path| !path.exists())
     }
 
-    /// The state that the directory had when its index was written. The monitor is that of the next run.
+    /// The state that the directory had when its index was written.
     #[must_use]
-    pub fn read_index(&self, monitor: Arc<Monitor>) -> Option<Mirror> {
+    pub fn read_index(&self) -> Option<(Loaded, Provenance)> {
         let (tree, provenance) = Tree::from_index(BufReader::new(File::open(self.index_path()).ok()?))?;
         let names = Names::of(tree.entries()).ok()?;
         let loaded = Loaded { tree, names, cleanup: Cut::default(), difference: Difference::default() };
-        Some(Mirror::unverified(monitor, loaded, provenance))
+        Some((loaded, provenance))
     }
 
     /// Writes the index of a stored state that the directory has, if one is due. A failure only lengthens the next restart.

@@ -94,11 +94,13 @@ pub enum DirectoryError {
 }
 
 impl DirectoryError {
-    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
+    /// Wraps an I/O error at this path.
+    pub fn io(path: &Path) -> impl Fn(io::Error) -> Self {
         move |error| Self::Io { path: path.to_owned(), error }
     }
 
-    pub(crate) fn io_at(path: PathBuf) -> impl FnOnce(io::Error) -> Self {
+    /// The same, for a path that the caller does not keep.
+    pub fn io_at(path: PathBuf) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { path, error }
     }
 }

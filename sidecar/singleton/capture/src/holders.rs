@@ -21,7 +21,7 @@ use crate::threads::{Thread, inode_of};
 const WRITABLE: u32 = 0o200;
 
 /// The files of a directory that another process has open or mapped for writing, and all locked files. Only locks are visible for all users.
-pub(crate) fn held_files(scope: &Scope) -> HashSet<Inode> {
+pub fn held_files(scope: &Scope) -> HashSet<Inode> {
     let locked = procfs::locks().unwrap_or_default().into_iter();
     let locked = locked
         .map(|lock| Inode { device: rustix::fs::makedev(lock.devmaj, lock.devmin), number: lock.inode });

@@ -23,7 +23,7 @@ use crate::error::CaptureError;
 use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
 use crate::threads::inode_of;
-use crate::watcher::Watcher;
+use crate::watcher::{Named, Watcher};
 
 /// How long a cut waits for proof that a write has ended. After that, the write counts as one from outside the filter.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,7 +37,8 @@ pub type Program = Arc<dyn Fn() -> Vec<u32> + Send + Sync>;
 
 /// The changes and the held calls of one run.
 pub struct Monitor {
-    pub(crate) scope: Scope,
+    /// Which paths are stored.
+    pub scope: Scope,
     own: Weak<Self>,
     state: Mutex<State>,
     /// Tells the thread that stores the changes that a cut is wanted.
@@ -207,6 +208,12 @@ impl Monitor {
             waiter(false);
         }
         self.release();
+    }
+
+    /// Takes the queued events of names while no program runs. Returns `None` if some were lost.
+    #[must_use]
+    pub fn take_named(&self) -> Option<Vec<Named>> {
+        self.lock().watcher.take_named()
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {

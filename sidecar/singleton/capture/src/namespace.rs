@@ -27,9 +27,11 @@ const RELINKED: NameChanges = NameChanges { is_unknown: false, may_be_link: fals
 
 /// What a numbered file is on disk.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Node {
-    pub(crate) kind: Kind,
-    pub(crate) inode: Inode,
+pub struct Node {
+    /// A file, a directory or a symbolic link.
+    pub kind: Kind,
+    /// Its inode.
+    pub inode: Inode,
     /// Only a directory has one.
     watch: Option<WatchId>,
 }
@@ -50,10 +52,13 @@ struct Parent<'a> {
     is_listed: bool,
 }
 
+/// The stored files' names, inodes and watches in one directory.
 #[derive(Debug)]
-pub(crate) struct Namespace {
-    pub(crate) monitor: Arc<Monitor>,
-    pub(crate) names: Names,
+pub struct Namespace {
+    /// It has the watches.
+    pub monitor: Arc<Monitor>,
+    /// Where each file is.
+    pub names: Names,
     /// A stored file is missing here until it has been found on disk.
     nodes: Table<u64, Node>,
     by_inode: Table<Inode, u64>,
@@ -72,7 +77,7 @@ pub(crate) struct Namespace {
 
 impl Namespace {
     /// `names` are the stored ones, which the directory is expected to have.
-    pub(crate) fn new(monitor: Arc<Monitor>, names: Names) -> Self {
+    pub fn new(monitor: Arc<Monitor>, names: Names) -> Self {
         Self {
             monitor,
             names,
@@ -87,20 +92,23 @@ impl Namespace {
         }
     }
 
-    pub(crate) fn node(&self, file: u64) -> Option<Node> {
+    /// What a file is on disk, once it has been found there.
+    pub fn node(&self, file: u64) -> Option<Node> {
         self.nodes.get(&file)
     }
 
-    pub(crate) fn file_of(&self, inode: Inode) -> Option<u64> {
+    /// The number of the file with this inode.
+    pub fn file_of(&self, inode: Inode) -> Option<u64> {
         self.by_inode.get(&inode)
     }
 
-    pub(crate) fn directory_of(&self, watch: WatchId) -> Option<u64> {
+    /// The number of the directory with this watch.
+    pub fn directory_of(&self, watch: WatchId) -> Option<u64> {
         self.by_watch.get(&watch).copied()
     }
 
     /// Takes note of a stored file that this process has put in place.
-    pub(crate) fn adopt(&mut self, file: u64, kind: Kind, inode: Inode) {
+    pub fn adopt(&mut self, file: u64, kind: Kind, inode: Inode) {
         if self.node(file).is_none_or(|node| node.inode != inode) {
             self.forget(file);
             self.nodes.insert(file, Node { kind, inode, watch: None });
@@ -109,7 +117,7 @@ impl Namespace {
     }
 
     /// The same for a directory, which is watched from now on.
-    pub(crate) fn adopt_directory(&mut self, file: u64, relative: &Path) -> Result<(), CaptureError> {
+    pub fn adopt_directory(&mut self, file: u64, relative: &Path) -> Result<(), CaptureError> {
         let path = self.monitor.scope.root.join(relative);
         let opened = open(&path, OFlags::DIRECTORY).map_err(CaptureError::io(&path))?;
         let (handle, metadata) = opened.ok_or_else(|| CaptureError::Changing(path.clone()))?;
@@ -125,7 +133,7 @@ impl Namespace {
     }
 
     /// Makes the next round list every directory.
-    pub(crate) fn doubt_all_names(&mut self) {
+    pub fn doubt_all_names(&mut self) {
         self.list(ROOT, RELINKED);
     }
 
@@ -409,7 +417,8 @@ impl Namespace {
         self.pending.entry(directory).or_default().listing.get_or_insert(changes).merge(changes);
     }
 
-    pub(crate) fn forget(&mut self, file: u64) {
+    /// Drops a file's inode and watch. Its names stay.
+    pub fn forget(&mut self, file: u64) {
         let Some(node) = self.nodes.remove(&file) else { return };
         if self.file_of(node.inode) == Some(file) {
             self.by_inode.remove(&node.inode);

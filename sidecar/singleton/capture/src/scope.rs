@@ -10,15 +10,17 @@ use crate::mounts::{self, Views};
 use crate::sqlite;
 
 /// The wrapper's subdirectory.
-pub(crate) const OWN: &str = ".outrigger";
+pub const OWN: &str = ".outrigger";
 /// The subdirectories of the wrapper and of ext4.
 const ALWAYS_RESERVED: [&str; 2] = [OWN, "lost+found"];
 
 /// Which paths of a directory are stored.
 #[derive(Clone, Debug)]
-pub(crate) struct Scope {
-    pub(crate) root: PathBuf,
-    pub(crate) ignore: Ignore,
+pub struct Scope {
+    /// The directory's canonical path.
+    pub root: PathBuf,
+    /// The patterns of the paths that are not stored.
+    pub ignore: Ignore,
     /// Paths that belong to somebody else: other volumes that are mounted below the root, and those of the wrapper and of ext4.
     reserved: Vec<PathBuf>,
     views: Views,
@@ -27,7 +29,8 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn new(root: &Path, ignore: Ignore) -> io::Result<Self> {
+    /// Reads the mount table for this directory.
+    pub fn new(root: &Path, ignore: Ignore) -> io::Result<Self> {
         let root = root.canonicalize()?;
         let table = fs::read("/proc/self/mountinfo")?;
         let mounts = mounts::parse(&table);
@@ -42,12 +45,12 @@ impl Scope {
     }
 
     /// Whether a path in a stored directory is neither stored nor replaced.
-    pub(crate) fn excludes(&self, path: &Path, is_directory: bool) -> bool {
+    pub fn excludes(&self, path: &Path, is_directory: bool) -> bool {
         self.is_reserved(path) || self.ignores(path, is_directory)
     }
 
     /// Whether a pattern matches a path, given that none matches its directory.
-    pub(crate) fn ignores(&self, path: &Path, is_directory: bool) -> bool {
+    pub fn ignores(&self, path: &Path, is_directory: bool) -> bool {
         if self.ignore.is_empty() {
             return false;
         }
@@ -70,7 +73,7 @@ impl Scope {
     }
 
     /// Whether a mount would keep showing the old one if this path were removed or replaced.
-    pub(crate) fn is_pinned(&self, path: &Path) -> bool {
+    pub fn is_pinned(&self, path: &Path) -> bool {
         self.views.pinned.iter().any(|pinned| pinned.starts_with(path))
     }
 
@@ -82,15 +85,18 @@ impl Scope {
         self.reserved.iter().map(PathBuf::as_path).find(|path| !path.ancestors().any(is_left_out))
     }
 
-    pub(crate) fn has_reserved_below(&self, directory: &Path) -> bool {
+    /// Whether a reserved path is this directory or lies below it.
+    pub fn has_reserved_below(&self, directory: &Path) -> bool {
         self.reserved.iter().any(|reserved| reserved.starts_with(directory))
     }
 
-    pub(crate) fn is_mount_point(&self, path: &Path) -> bool {
+    /// Whether this is exactly a reserved path.
+    pub fn is_mount_point(&self, path: &Path) -> bool {
         self.reserved.iter().any(|reserved| path == reserved)
     }
 
-    pub(crate) fn is_reserved(&self, path: &Path) -> bool {
+    /// Whether this path is in another volume, or in the subdirectory of the wrapper or of ext4.
+    pub fn is_reserved(&self, path: &Path) -> bool {
         self.reserved.iter().any(|reserved| path.starts_with(reserved))
     }
 }

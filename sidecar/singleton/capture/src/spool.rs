@@ -15,7 +15,7 @@ const MEMORY_BYTES: usize = 8 << 20;
 
 /// The staged bytes of one cut.
 #[derive(Debug)]
-pub(crate) struct FileSpool {
+pub struct FileSpool {
     /// Without one it keeps nothing, and a [`Reread`] takes its place.
     pub(crate) directory: Option<PathBuf>,
     /// It has the first `spilled` bytes, and `memory` the rest.
@@ -25,7 +25,8 @@ pub(crate) struct FileSpool {
 }
 
 impl FileSpool {
-    pub(crate) const fn new(directory: PathBuf) -> Self {
+    /// What does not fit in memory goes to an unnamed file in this directory.
+    pub const fn new(directory: PathBuf) -> Self {
         Self { directory: Some(directory), file: None, spilled: 0, memory: Vec::new() }
     }
 

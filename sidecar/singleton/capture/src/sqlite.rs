@@ -44,7 +44,7 @@ pub fn is_locked(path: &Path) -> bool {
 }
 
 /// The paths that may be a WAL, a journal or a super-journal.
-pub(crate) fn companions(names: &Names) -> Vec<PathBuf> {
+pub fn companions(names: &Names) -> Vec<PathBuf> {
     let is_companion = |Name { name, .. }: &Name| {
         database_of(Path::new(OsStr::from_bytes(name))).is_some()
             || name.windows(3).any(|part| part == SUPER_JOURNAL)

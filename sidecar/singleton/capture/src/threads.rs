@@ -134,7 +134,8 @@ impl Thread {
     }
 }
 
-pub(crate) fn inode_of(metadata: &Metadata) -> Inode {
+/// The device and the inode number of a file.
+pub fn inode_of(metadata: &Metadata) -> Inode {
     Inode { device: metadata.dev(), number: metadata.ino() }
 }
 

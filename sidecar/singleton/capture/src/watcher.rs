@@ -20,11 +20,15 @@ const MAX_NAMED: usize = 16_384;
 
 /// An event of a name in a watched directory.
 #[derive(Debug)]
-pub(crate) struct Named {
-    pub(crate) watch: WatchId,
-    pub(crate) name: Vec<u8>,
-    pub(crate) event: Event,
-    pub(crate) is_directory: bool,
+pub struct Named {
+    /// The directory's watch.
+    pub watch: WatchId,
+    /// The name within the directory.
+    pub name: Vec<u8>,
+    /// What has happened.
+    pub event: Event,
+    /// Whether the name is that of a directory.
+    pub is_directory: bool,
 }
 
 #[derive(Debug)]

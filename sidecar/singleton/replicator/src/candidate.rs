@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use outrigger_capture::{Directory, Mirror, Monitor};
+use outrigger_capture::{Directory, Monitor};
 use outrigger_gate::Route;
+use outrigger_mirror::Mirror;
 use outrigger_seccomp::check_filter;
 use outrigger_settings::files::Ignore;
 use parking_lot::Mutex;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use outrigger_capture::Staging;
 use outrigger_files::{Keys, Loaded, Loader, Read};
+use outrigger_mirror::Staging;
 use outrigger_proto::etcdserverpb as pb;
 use outrigger_proto::mvccpb::KeyValue;
 

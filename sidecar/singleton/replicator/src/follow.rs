@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use outrigger_capture::{Mirror, Monitor, Witness};
+use outrigger_capture::Monitor;
 use outrigger_files::{Head, Known, Position, Provenance, Start};
+use outrigger_mirror::{Mirror, Witness};
 
 use crate::candidate::Files;
 use crate::download::{Download, Downloaded, Moment};
@@ -43,7 +44,14 @@ impl<K: Keyspace> Follower<'_, K> {
             };
             let mut earlier = mirror.take().filter(fits);
             if earlier.is_none() && std::mem::take(&mut may_read_index) {
-                earlier = self.files.directory.read_index(Arc::clone(&self.monitor)).filter(fits);
+                earlier = self
+                    .files
+                    .directory
+                    .read_index()
+                    .map(|(loaded, provenance)| {
+                        Mirror::unverified(Arc::clone(&self.monitor), loaded, provenance)
+                    })
+                    .filter(fits);
             }
             let is_resumed = earlier.is_some();
             match self.load(earlier.map(|earlier| (earlier, head)), lists, on_failure).await {

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_capture::{Mirror, Monitor};
+use outrigger_capture::Monitor;
 use outrigger_files::{Head, Refusal};
+use outrigger_mirror::Mirror;
 use outrigger_settings::singleton::ELECTION;
 use tokio::time::sleep;
 

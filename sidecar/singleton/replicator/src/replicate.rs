@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use outrigger_capture::{Capture, CaptureError, Monitor, is_planted};
 use outrigger_files::{Cut, Fence, Head, Known, Operation, Position, Provenance, Transaction, Writer};
+use outrigger_mirror::Mirror;
 use outrigger_settings::files::Upgrade;
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +63,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             files,
             quota: store.keyspace.quota().await.unwrap_or(u64::MAX),
             writer: Writer::new(store.keys.clone(), fence.clone(), head_revision),
-            capture: Capture::new(mirror),
+            capture: mirror.into_capture(),
             monitor,
             store,
             fence,
@@ -259,8 +260,8 @@ impl<K: Keyspace> Drop for Replicator<'_, K> {
         drop(self.files.directory.repair_marks());
         // A monitor serves one run.
         self.files.spare.lock().take();
-        let mirror =
-            self.files.next_monitor().ok().and_then(|next| self.capture.retire(next, self.provenance()));
+        let (next, provenance) = (self.files.next_monitor().ok(), self.provenance());
+        let mirror = next.and_then(|next| Mirror::after_run(&mut self.capture, next, provenance));
         if let Ok(mut kept) = self.files.mirror.try_lock() {
             *kept = mirror;
         }

@@ -6,8 +6,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_capture::Mirror;
 use outrigger_files::{FORMAT, Head, Position};
+use outrigger_mirror::Mirror;
 use tokio::sync::oneshot;
 
 use crate::candidate::Files;

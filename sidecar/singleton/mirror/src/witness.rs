@@ -10,12 +10,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use outrigger_capture::{Monitor, Named, Namespace, inode_of};
 use outrigger_files::{Entry, Event, Name, Names, ROOT};
-
-use crate::monitor::Monitor;
-use crate::namespace::Namespace;
-use crate::threads::inode_of;
-use crate::watcher::Named;
 
 /// The queue holds 16,384 events by default, and a change causes at most six.
 const HEAR_EVERY: usize = 1024;
@@ -88,7 +84,7 @@ impl Witness {
         let (monitor, mut expected) =
             (Arc::clone(&self.namespace.monitor), std::mem::take(&mut self.expected));
         self.unheard = 0;
-        let events = monitor.lock().watcher.take_named();
+        let events = monitor.take_named();
         let has_root = monitor.scope.root.metadata().is_ok_and(|found| self.has_placed(ROOT, &found));
         let Some(events) = events.filter(|_| has_root) else { return self.suspect(&monitor.scope.root) };
         for Named { watch, name, event, is_directory } in events {

@@ -17,19 +17,13 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
+use outrigger_capture::{DirectoryError, FileSpool, OWN, Scope, held_files, inode_of, sqlite, swap_within};
 use outrigger_files::{
     BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Inode, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
 };
 use outrigger_settings::files::Ignore;
 
 pub(crate) use self::place::Placement;
-use crate::error::DirectoryError;
-use crate::holders::held_files;
-use crate::scope::{OWN, Scope};
-use crate::spool::FileSpool;
-use crate::sqlite;
-use crate::swap::swap_within;
-use crate::threads::inode_of;
 
 /// Takes the patches of a loader. Dropping it removes what is left of them.
 #[derive(Debug)]
@@ -212,7 +206,7 @@ impl Staging {
             .create(true)
             .truncate(false)
             .mode(0o600)
-            .custom_flags(nix::libc::O_NOFOLLOW);
+            .custom_flags(libc::O_NOFOLLOW);
         let file = match options.open(&path) {
             // The stored mode is set again when the file is placed.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {

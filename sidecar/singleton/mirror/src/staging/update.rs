@@ -9,10 +9,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use outrigger_capture::DirectoryError;
 use outrigger_files::{Entry, Kind, Loaded, Name};
 
 use super::{Placement, Staging};
-use crate::error::DirectoryError;
 use crate::witness::{Own, Witness};
 
 impl Staging {

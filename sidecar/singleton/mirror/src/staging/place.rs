@@ -9,13 +9,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
+use outrigger_capture::{DirectoryError, Scope, inode_of};
 use outrigger_files::{CHUNK_BYTES, Entry, Kind, Loaded, Name, ROOT};
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 
 use super::Staging;
-use crate::error::DirectoryError;
-use crate::scope::Scope;
-use crate::threads::inode_of;
 use crate::witness::{Own, Witness};
 
 const NANOS: i64 = 1_000_000_000;

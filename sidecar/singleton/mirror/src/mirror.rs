@@ -3,20 +3,13 @@
 //! The directory is trusted only while a [`Witness`] has watched it without a doubt. Otherwise it is compared with the hashes in full,
 //! and the chunks that differ are *stale* until they have been loaded again.
 
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outrigger_files::{ChunkId, Cut, Entry, Hashes, Head, Keys, Kind, Loaded, Loader, Provenance, Tree};
+use outrigger_capture::{Capture, DirectoryError, Monitor, compare_file, held_files, sqlite};
+use outrigger_files::{ChunkId, Cut, Head, Keys, Kind, Loaded, Loader, Provenance, Tree};
 use rangemap::RangeSet;
-use rustix::fs::OFlags;
 
-use crate::contents::{Part, Source, open};
-use crate::error::DirectoryError;
-use crate::holders::held_files;
-use crate::monitor::Monitor;
-use crate::sqlite;
 use crate::staging::{Placement, Staging};
 use crate::witness::Witness;
 
@@ -58,7 +51,7 @@ impl Mirror {
             // The previous watches end before the events are dropped.
             witness = Witness::new(Arc::clone(&monitor));
             witness.is_watching = true;
-            while monitor.lock().watcher.take_named().is_none() {}
+            while monitor.take_named().is_none() {}
             let mut placement = Placement::new(scope, &staging, &loaded, Some(&mut witness));
             placement.aside = aside;
             placement.place_all()?;
@@ -83,6 +76,28 @@ impl Mirror {
         let mut witness = Witness::new(monitor);
         witness.namespace.names = names;
         Self { tree, provenance, cleanup, witness, stale: RangeSet::new() }
+    }
+
+    /// Ends a run with a mirror that is watched for the next one, if the program is gone and all its changes are stored.
+    pub fn after_run(capture: &mut Capture, next: Arc<Monitor>, provenance: Provenance) -> Option<Self> {
+        let (tree, namespace) = capture.retire(next)?;
+        let witness = Witness::of(namespace, true);
+        Some(Self { tree, provenance, cleanup: Cut::default(), witness, stale: RangeSet::new() })
+    }
+
+    /// Follows the directory from this state on. Unless that is verified, or if the tree is new, all files are read.
+    #[must_use]
+    pub fn into_capture(self) -> Capture {
+        let is_verified = self.is_verified();
+        let Self { tree, witness: Witness { mut namespace, is_exact, .. }, .. } = self;
+        if !is_verified || !is_exact {
+            namespace.doubt_all_names();
+        }
+        let mut capture = Capture::of(tree, namespace);
+        if !is_verified || capture.tree.is_new() {
+            capture.doubt_all();
+        }
+        capture
     }
 
     /// Whether it is watched for this monitor's run.
@@ -171,27 +186,4 @@ impl Mirror {
         }
         Ok(())
     }
-}
-
-fn compare_file(
-    path: &Path,
-    entry: &Entry,
-    (hashes, buffer): (&mut Hashes, &mut Vec<u8>),
-    note: &mut impl FnMut(ChunkId, bool),
-) -> io::Result<()> {
-    let opened = open(path, OFlags::empty())?.filter(|(_, found)| found.nlink() <= entry.names.len() as u64);
-    let (handle, _) = opened.ok_or_else(|| io::Error::other("it was removed or linked"))?;
-    Source { handle: &handle, file: entry.file, size: entry.size }.read(&(0..u64::MAX), buffer, |part| {
-        match part {
-            Part::Data(piece) => {
-                note(ChunkId::at(entry.file, piece.range.start), !hashes.learn(&piece).is_empty())
-            }
-            Part::Hole(range) => {
-                while let Some(chunk) = hashes.clear_first(ChunkId::within(entry.file, &range)) {
-                    note(chunk, true);
-                }
-            }
-        }
-        Ok(())
-    })
 }
