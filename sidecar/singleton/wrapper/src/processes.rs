@@ -7,7 +7,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use procfs::process::Process;
+use procfs::FromRead as _;
+use procfs::process::{Process, Stat};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, Uid, WaitStatus, getpid, kill_process, kill_process_group};
 use rustix::thread::CapabilitySet;
@@ -144,8 +145,7 @@ fn parse_pid(word: &str) -> Option<Pid> {
 }
 
 fn parent(pid: Pid) -> Option<Pid> {
-    let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    parse_pid(String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?)
+    Pid::from_raw(Stat::from_file(format!("/proc/{pid}/stat")).ok()?.ppid)
 }
 
 /// Those of `processes` that read another one's output from a pipe, as `tee` does. They end when their input does.
