@@ -240,6 +240,13 @@ fn seen(what: &str) {
     println!("{}", lines.join("\n"));
 }
 
+/// Prints a time, and returns the line for [`Outcome::notes`]. No scenario fails for being slow, because machines differ.
+fn measured(what: &str, time: Duration) -> String {
+    let line = format!("{what}: {time:.2?}");
+    seen(&line);
+    line
+}
+
 impl Outcome {
     fn of(proof: writer::Proof) -> Self {
         seen(&format!("the longest time without a write was {:.1?}: {}", proof.outage, proof.outage_details));

@@ -48,6 +48,7 @@ mod singleton_adopt;
 mod singleton_adopt_kills;
 mod singleton_bench;
 mod singleton_databases;
+mod singleton_failover;
 mod singleton_files;
 mod singleton_habits;
 mod singleton_helm;
@@ -224,6 +225,13 @@ pub(crate) const ALL: &[Scenario] = &[
             "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
         )
     },
+    scenario!(
+        singleton_failover,
+        "singleton-failover",
+        70,
+        Alone("cuts a node off"),
+        "a singleton's standby serves every acknowledged write after a cut node, and the former leader rejoins"
+    ),
     scenario!(
         singleton_files,
         "singleton-files",

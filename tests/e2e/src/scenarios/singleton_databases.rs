@@ -5,7 +5,7 @@
 mod gitea;
 mod postgres;
 mod repositories;
-mod writers;
+pub(super) mod writers;
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PROGRESS: usize = 10;
 
 /// They write until they are dropped.
-pub(super) struct Writers {
+pub(crate) struct Writers {
     state: Arc<Mutex<State>>,
     _tasks: JoinSet<()>,
 }
@@ -31,7 +31,7 @@ struct State {
 
 impl Writers {
     /// `write` gets each number once, and succeeds if the program has acknowledged it.
-    pub(super) async fn start<F>(
+    pub(crate) async fn start<F>(
         cluster: &Subject,
         write: impl Fn(SocketAddr, u64) -> F + Clone + Send + 'static,
     ) -> Result<Self>
@@ -69,7 +69,7 @@ impl Writers {
     }
 
     /// Waits for more acknowledged writes, and returns all.
-    pub(super) async fn after_progress(&self) -> Result<BTreeSet<u64>> {
+    pub(crate) async fn after_progress(&self) -> Result<BTreeSet<u64>> {
         let state = || self.state.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let before = state().acknowledged.len();
         wait::until_ok("acknowledged writes", CHANGE, async || {
@@ -82,14 +82,14 @@ impl Writers {
 }
 
 /// Fails with the acknowledged records that are not among those found.
-pub(super) fn ensure_kept(what: &str, acknowledged: &BTreeSet<u64>, found: &BTreeSet<u64>) -> Result<()> {
+pub(crate) fn ensure_kept(what: &str, acknowledged: &BTreeSet<u64>, found: &BTreeSet<u64>) -> Result<()> {
     let lost = Vec::from_iter(acknowledged.difference(found));
     ensure!(lost.is_empty(), "of {} acknowledged {what}, these are lost: {lost:?}", acknowledged.len());
     Ok(())
 }
 
 /// The node port of the leader Service's first port.
-pub(super) async fn node_port(cluster: &Subject) -> Result<u16> {
+pub(crate) async fn node_port(cluster: &Subject) -> Result<u16> {
     service_field(cluster, "ports[0].nodePort").await?.parse().context("the node port")
 }
 
