@@ -306,8 +306,6 @@ pub struct Report {
     pub tls_problem: String,
     /// The snapshot file that waits on its empty disk.
     pub staged: Option<Staged>,
-    /// Whether the sidecar can exclude keys from a restore.
-    pub can_exclude_keys: bool,
     /// Why the cluster may differ from the etcd that it was migrated from; empty if nothing is known against it.
     pub migration_problem: String,
     /// What an archiver has recently reported to it.

@@ -97,14 +97,9 @@ async fn run(
     if ask::attached(&reader.pods(), &pod, &command, &serde_json::json!(input).to_string()).await? {
         return Ok(());
     }
-    let version =
-        cluster.status.and_then(|status| status.members.into_iter().next()?.version).unwrap_or_default();
-    let remedy = if version.starts_with("0.4.") && (how.allow_unreachable || !unheld.is_empty()) {
-        "set spec.sidecar.image to 0.5.0 or later"
-    } else {
-        "it is safe to run it again, once that pod is running"
-    };
-    Err(PluginError::NotMigrated(format!("the command did not succeed in {pod}; {remedy}")))
+    Err(PluginError::NotMigrated(format!(
+        "the command did not succeed in {pod}; it is safe to run it again, once that pod is running"
+    )))
 }
 
 /// Waits until every pod runs with the current spec, unless the bootstrap has begun.

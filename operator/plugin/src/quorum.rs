@@ -70,8 +70,6 @@ pub(super) struct Found {
     is_recovering: bool,
     /// `status.recovery` exists.
     has_record: bool,
-    /// `spec.onRestore` excludes keys.
-    excludes_keys: bool,
 }
 
 impl Found {
@@ -183,7 +181,6 @@ pub(super) async fn look(reader: &ClusterReader<'_>) -> Result<Found, PluginErro
         is_hibernated: spec.hibernated,
         is_paused: spec.paused,
         has_record: status.recovery.is_some(),
-        excludes_keys: spec.on_restore.is_some_and(|choice| !choice.exclusions().is_empty()),
         cluster: cluster_id.or(status.cluster_id),
     })
 }
@@ -342,7 +339,6 @@ mod tests {
             is_paused: false,
             is_recovering: false,
             has_record: false,
-            excludes_keys: false,
             cluster: Some("c1".to_owned()),
         }
     }

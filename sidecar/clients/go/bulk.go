@@ -8,9 +8,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"outrigger.dev/client/wire"
 )
 
@@ -33,7 +30,7 @@ func (c *Client) ProposeMany(ctx context.Context, commands [][]byte) ([][]byte, 
 }
 
 // ProposeManyAs is ProposeMany with an idempotency key of 1 to 256 bytes. A later call with the same key and commands, on any member, applies only those
-// that are missing, and returns the first results of the others. Other commands under that key fail with [ErrKeyReused]. It needs feature level 4.
+// that are missing, and returns the first results of the others. Other commands under that key fail with [ErrKeyReused].
 func (c *Client) ProposeManyAs(ctx context.Context, key string, commands [][]byte) ([][]byte, error) {
 	if key == "" || len(key) > maxNameBytes {
 		return nil, badKey(key)
@@ -113,8 +110,6 @@ func (b *bulk) applyInSession(ctx context.Context) (hasExpired bool, err error) 
 		if err != nil {
 			if b.next <= b.inDoubt && !mayBeApplied {
 				err = fmt.Errorf("%w: %s", ErrUnknown, err.Error())
-			} else if b.key != nil && !mayBeApplied && status.Code(err) == codes.Unimplemented {
-				err = fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 			}
 			return false, err
 		}

@@ -18,7 +18,7 @@ impl Level {
     pub const ZERO: Self = Self(0);
     /// The level of releases d33a03ca (0.2.0) and a75ce7b6 (0.3.0). It is the first whose state records lost values.
     pub const THIRD: Self = Self(3);
-    /// The level of release 7a70a7ce (0.4.0). It is closed: it gains no kind of log entry and no format.
+    /// The level of releases 7a70a7ce (0.4.0) and 1869c9be (0.5.0). It is closed: it gains no kind of log entry and no format.
     pub const FOURTH: Self = Self(4);
     /// The lowest level at which this build serves, and which it demands of its peers.
     pub const OLDEST: Self = Self::FOURTH;

@@ -130,9 +130,9 @@ impl Target {
             seeds: members.iter().map(seed).collect(),
         };
         let request =
-            v1::FoundFromRequest { founding: Some(founding), sha256: staged.sha256, revision_bump: 0 };
+            v1::RestoreRequest { founding: Some(founding), sha256: staged.sha256, ..<_>::default() };
         let mut admin = self.0.with_timeout(STEP_TIMEOUT).admin().await?;
-        let response = admin.within.answer(admin.client.found_from(request)).await;
+        let response = admin.within.answer(admin.client.restore(request)).await;
         response.map(drop).map_err(|status| admin.refused(&status).into())
     }
 

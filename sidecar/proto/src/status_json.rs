@@ -104,8 +104,6 @@ pub struct StatusJson {
     pub tombstones: Vec<String>,
     /// Ids of clusters that its disk abandoned.
     pub abandoned: Vec<String>,
-    /// Always true. The plugin of 0.4.0 excludes no keys from a restore without it.
-    pub can_exclude_keys: bool,
     /// How many keys it excluded, if this process bootstrapped the cluster with exclusions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub excluded_keys: Option<u64>,
@@ -266,7 +264,6 @@ impl From<&v1::StatusResponse> for StatusJson {
             migration_problem: status.migration_problem.clone(),
             disk_full: status.disk_full,
             integrity: status.integrity.map(IntegrityJson::from),
-            can_exclude_keys: status.can_exclude_keys,
             excluded_keys: status.excluded_keys,
             first_index: status.first_index,
             last_index: status.last_index,

@@ -68,9 +68,13 @@ async fn migrate(release: Release, cluster: &Cluster, folder: &Path) -> Result<(
         migration: Some(v1::Migration { source_cluster_id, marks_end: true, ..Default::default() }),
     };
     admin.stage(futures::stream::iter([stage])).await?;
-    let request =
-        v1::FoundFromRequest { founding: Some(founding), sha256: sha256.into(), revision_bump: 100 };
-    admin.found_from(request).await?;
+    let request = v1::RestoreRequest {
+        founding: Some(founding),
+        sha256: sha256.into(),
+        revision_bump: 100,
+        ..Default::default()
+    };
+    admin.restore(request).await?;
     cluster.configured(3).await?;
     cluster.form(id).await?;
     cluster.serving().await?;

@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use outrigger_etcd_file as etcd_file;
-use outrigger_proto::v1::FoundFromRequest;
+use outrigger_proto::v1::RestoreRequest;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::process::Process;
@@ -76,8 +76,8 @@ async fn a_compressed_file_is_staged_from_a_path_an_upload_or_a_store() -> Resul
         }
     }
     let (cluster_id, sha256) = (founding.cluster_id, etcd_file::sha256(&folder.join(ZIP))?.0.to_vec().into());
-    let request = FoundFromRequest { founding: Some(founding), sha256, revision_bump: 0 };
-    cluster.member(0)?.admin()?.found_from(request).await?;
+    let request = RestoreRequest { founding: Some(founding), sha256, ..RestoreRequest::default() };
+    cluster.member(0)?.admin()?.restore(request).await?;
     cluster.configured(1).await?;
     cluster.form(cluster_id).await?;
     cluster.serving().await?;

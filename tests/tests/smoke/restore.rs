@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, stream};
 use outrigger_etcd_file as etcd_file;
-use outrigger_proto::v1::{FoundFromRequest, FoundRequest, StageRequest, Staged};
+use outrigger_proto::v1::{FoundRequest, RestoreRequest, StageRequest, Staged};
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::{Cluster, ClusterMember, STEP};
 
@@ -90,24 +90,24 @@ async fn a_founder_that_is_killed_around_its_founding_has_all_keys_of_the_staged
     ensure!(cluster.seen("the staged file after a kill", is_back).await? == staged);
     let refused = cluster.member(0)?.admin()?.found(request.clone()).await.expect_err("an empty cluster");
     ensure!(refused.message().contains("Restore"), "{refused}");
-    let from = |sha256: &[u8]| FoundFromRequest {
+    let from = |sha256: &[u8]| RestoreRequest {
         founding: Some(request.clone()),
         sha256: sha256.to_vec().into(),
-        revision_bump: 0,
+        ..RestoreRequest::default()
     };
-    let refused = cluster.member(0)?.admin()?.found_from(from(&[7; 32])).await.expect_err("another file");
+    let refused = cluster.member(0)?.admin()?.restore(from(&[7; 32])).await.expect_err("another file");
     let (wanted, found) = ("07".repeat(32), etcd_file::sha256(&file)?.to_string());
     ensure!(refused.message().contains(&wanted) && refused.message().contains(&found), "{refused}");
     let other = cluster.member(1)?;
     let founding = FoundRequest { member_id: other.status().await?.member_id, ..request.clone() };
-    let founding = FoundFromRequest { founding: Some(founding), ..from(&staged.sha256) };
-    let refused = other.admin()?.found_from(founding).await.expect_err("no file");
+    let founding = RestoreRequest { founding: Some(founding), ..from(&staged.sha256) };
+    let refused = other.admin()?.restore(founding).await.expect_err("no file");
     ensure!(refused.message().contains("this disk has none"), "{refused}");
 
-    cluster.member(0)?.admin()?.found_from(from(&staged.sha256)).await?;
+    cluster.member(0)?.admin()?.restore(from(&staged.sha256)).await?;
     cluster.kill(0)?;
     cluster.spawn(0)?;
-    let again = async || Ok(cluster.member(0)?.admin()?.found_from(from(&staged.sha256)).await?);
+    let again = async || Ok(cluster.member(0)?.admin()?.restore(from(&staged.sha256)).await?);
     cluster.seen("the same founding again", again).await?;
     cluster.configured(3).await?;
     cluster.form(request.cluster_id).await?;

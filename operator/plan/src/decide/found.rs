@@ -230,11 +230,6 @@ fn snapshot(facts: &Facts, founder: PodId, report: &Report) -> Result<Option<Sha
     if given_up.is_none() && facts.founding != Founding::Staging {
         return Err(Box::new(write(facts, Founding::Staging)));
     }
-    if restore.staging != Staging::NoBackup
-        && let Some(decision) = unsupported_exclusions(facts, founder, report)
-    {
-        return Err(Box::new(decision));
-    }
     // The transfer reports which file it chose only when it ends.
     let is_running = restore.staging == Staging::Running(report.member);
     if let Some(staged) = report.staged.as_ref().filter(|staged| restore.wants(staged) && !is_running) {
@@ -305,10 +300,6 @@ fn adopt(facts: &Facts, cluster: ClusterId) -> Decision {
 }
 
 fn found(facts: &Facts, permit: &Permit, pod: PodId, founder: &Report) -> Decision {
-    // The spec can gain exclusions after the permit was written.
-    if let Some(decision) = permit.staged.and_then(|_| unsupported_exclusions(facts, pod, founder)) {
-        return decision;
-    }
     let initial: Vec<PodId> = permit.size.pods().collect();
     let silent: Vec<String> = initial
         .iter()
@@ -349,23 +340,6 @@ fn revision_bump(facts: &Facts, founder: &Report) -> i64 {
         (None, 0) => to_floor(1),
         (None, _) => 0,
     }
-}
-
-/// What to do if the restore excludes keys and the founder's sidecar is too old for that.
-fn unsupported_exclusions(facts: &Facts, pod: PodId, founder: &Report) -> Option<Decision> {
-    let restore = facts.restore.as_ref()?;
-    if restore.exclude.is_empty() || founder.can_exclude_keys {
-        return None;
-    }
-    if facts.pods.get(&pod).is_some_and(|pod| pod.outdated) {
-        return Some(Decision::Act(Step::RestartPod { pod }));
-    }
-    let problem = format!(
-        "the sidecar of {} is too old to exclude {}: set spec.sidecar.image to a newer version, or remove the exclusions from spec.onRestore",
-        facts.name.pod(pod),
-        restore.exclude
-    );
-    Some(Decision::Wait(Wait::RestoreFailed { snapshot: restore.source.clone(), problem }))
 }
 
 /// Whether the cluster may be latched: a majority of the initial voters has applied the final configuration and persisted its commit.

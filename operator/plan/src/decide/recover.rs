@@ -15,10 +15,11 @@ use std::time::Duration;
 use super::by_hand::ByHand;
 use super::sizes;
 use super::step::{Decision, RecoveryStep, Step};
+use super::unsupported;
 use super::wait::Wait;
 use crate::facts::{Configuration, Facts, MemberPhase, Peer, Report, RosterRole};
 use crate::founding::Permit;
-use crate::ids::{ClusterId, MemberId, PodId, quorum};
+use crate::ids::{ClusterId, MemberId, quorum};
 use crate::recovery::{Record, Stage};
 
 /// How long a pod that the recovery needs may be silent before a person is asked.
@@ -101,14 +102,9 @@ fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
     })
 }
 
-/// Why this pod could not bootstrap the new cluster without the excluded keys, if it could not.
-fn too_old(facts: &Facts, record: &Record, pod: PodId, report: &Report) -> Option<String> {
-    let exclude =
-        record.exclude.as_ref().filter(|exclude| !exclude.is_empty() && !report.can_exclude_keys)?;
-    Some(format!(
-        "the sidecar of {} is too old to exclude {exclude}: update spec.sidecar.image, or recover with --keep-all-keys",
-        facts.name.pod(pod)
-    ))
+/// Whether the recovery excludes keys, and this sidecar is too old to be trusted with that.
+fn is_too_old_for(record: &Record, report: &Report) -> bool {
+    record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty()) && unsupported::is_too_old(report)
 }
 
 /// The next step towards having no pods; `None` when there are none.
@@ -163,7 +159,7 @@ fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
         return write(Record { stage: Stage::Complete, message, ..record.clone() });
     }
     let staged = report.staged.as_ref().filter(|staged| Some(staged.sha256) == permit.staged);
-    let is_usable = report.member == permit.founder_member && too_old(facts, record, pod, report).is_none();
+    let is_usable = report.member == permit.founder_member && !is_too_old_for(record, report);
     let Some(staged) = staged.filter(|_| is_usable) else {
         // The volume was replaced or has lost the file, or the pod has an older image now.
         return write(restarted(record));

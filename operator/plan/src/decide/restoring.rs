@@ -221,15 +221,8 @@ fn excluding() -> Restore {
 fn exclusions_reach_the_founder_or_block_the_restore() {
     let mut facts = Facts { restore: Some(excluding()), ..with_the_file(Founding::Permitted(restored(3))) };
     assert!(matches!(act(&facts), Step::Found { exclude, .. } if exclude == excluding().exclude));
-    edit(&mut facts, 0, |report| report.can_exclude_keys = false);
+    edit(&mut facts, 0, |report| report.version = "0.4.0".to_owned());
     for founding in [Founding::Staging, Founding::Permitted(restored(3))] {
-        let mut facts = Facts { founding, ..facts.clone() };
-        assert!(
-            matches!(wait(&facts), Wait::RestoreFailed { problem, .. } if problem.contains("spec.sidecar.image"))
-        );
-        facts.pods.get_mut(&PodId::main(0)).unwrap().outdated = true;
-        assert_eq!(act(&facts), Step::RestartPod { pod: PodId::main(0) });
+        assert!(matches!(wait(&Facts { founding, ..facts.clone() }), Wait::ColdUpgradeNeeded { .. }));
     }
-    facts.restore = Some(restore());
-    assert!(matches!(act(&facts), Step::Found { .. }), "an old sidecar still restores all keys");
 }

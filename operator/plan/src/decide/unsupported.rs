@@ -1,7 +1,7 @@
 //! Keeps a rolling update away from sidecars that are too old for it.
 //!
-//! A current member refuses a peer from before the previous release. Updating such a cluster one pod at a time would lose the quorum
-//! halfway, so it is upgraded cold: a hibernation stops all members, and they wake with the current image.
+//! A current member works only beside the previous release, and a singleton's pods would keep their older wrappers. So an older cluster
+//! is upgraded cold: a hibernation stops all members, and they wake with the current image.
 
 use super::live::volumes_terminating;
 use super::sizes;
@@ -10,8 +10,8 @@ use super::wait::Wait;
 use crate::facts::{Facts, Report};
 use crate::ids::{PodId, Pool, quorum};
 
-/// The major and minor version of the oldest sidecar that a current one accepts as its peer.
-pub const OLDEST_SIDECAR: (u32, u32) = (0, 4);
+/// The major and minor version of the oldest sidecar that a rolling update may start from.
+pub const OLDEST_SIDECAR: (u32, u32) = (0, 5);
 
 /// Whether the quorum depends on sidecars that are too old. The pod template must then stay, or a recreated pod could not rejoin.
 ///
@@ -49,7 +49,8 @@ fn too_old(facts: &Facts) -> impl Iterator<Item = (PodId, &Report)> {
         .filter_map(|(pod, fact)| Some((*pod, fact.report().filter(|report| is_too_old(report))?)))
 }
 
-fn is_too_old(report: &Report) -> bool {
+/// Whether the sidecar is from before the previous release.
+pub(super) fn is_too_old(report: &Report) -> bool {
     let mut numbers = report.version.split('.').map(str::parse::<u32>);
     matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < OLDEST_SIDECAR)
 }
@@ -65,7 +66,7 @@ mod tests {
         let mut facts = healthy(3);
         facts.pods.values_mut().for_each(|pod| pod.outdated = true);
         for ordinal in ordinals {
-            edit(&mut facts, *ordinal, |report| report.version = "0.3.0".to_owned());
+            edit(&mut facts, *ordinal, |report| report.version = "0.4.0".to_owned());
         }
         facts
     }
@@ -100,8 +101,8 @@ mod tests {
     fn versions_are_compared_as_numbers() {
         for (version, expected) in [
             ("0.1.0", true),
-            ("0.3.9", true),
-            ("0.4.0", false),
+            ("0.4.9", true),
+            ("0.5.0", false),
             ("0.10.0", false),
             ("1.0.0", false),
             ("", false),

@@ -80,7 +80,6 @@ fn advice(found: &Found) -> String {
             back.join(", "),
             last_resort(found)
         ));
-        lines.extend(old_sidecar(found));
     }
     lines.join("\n")
 }
@@ -114,17 +113,7 @@ fn what_is_left(found: &Found, silent: &[&str]) -> String {
             .push(format!("{} may have newer data: bring it back first, and look again.", silent.join(", ")));
     }
     lines.push(format!("To replace the cluster, {}", last_resort(found)));
-    lines.extend(old_sidecar(found));
     lines.join("\n")
-}
-
-/// The operator refuses a recovery whose exclusions the sidecars would ignore.
-fn old_sidecar(found: &Found) -> Option<String> {
-    let is_old = |pod: &&Voter| pod.said.as_ref().is_ok_and(|said| !said.can_exclude_keys);
-    let pod = &found.pods().find(is_old).filter(|_| found.excludes_keys)?.name;
-    Some(format!(
-        "Before that, update spec.sidecar.image: the sidecar of {pod} is too old for spec.onRestore."
-    ))
 }
 
 #[cfg(test)]

@@ -114,7 +114,6 @@ pub fn read(expected: &str, status: v1::StatusResponse) -> Result<Report, Unbeli
         previous: status.previous.and_then(previous),
         archive: status.archive.as_ref().map(archive),
         migration_problem: outrigger_text::printable(&status.migration_problem),
-        can_exclude_keys: status.can_exclude_keys,
         excluded_keys: status.excluded_keys,
     })
 }

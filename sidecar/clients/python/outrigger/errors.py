@@ -22,4 +22,4 @@ class ReentrantCall(RuntimeError):
 
 
 class Unsupported(RuntimeError):
-    """The pod's replica does not support clients that only propose, or the feature level is too low for a bulk call with a key. Nothing was applied."""
+    """The pod's replica does not support clients that only propose. Nothing was applied."""

@@ -168,8 +168,6 @@ class Proposer:
                 is_too_late = error.code() == grpc.StatusCode.DEADLINE_EXCEEDED and _is_not_proposed(error) and terms.deadline.is_finite
                 is_final, why = error.code() in FINAL, reason(error, why)
                 if is_final and not may_be_applied:
-                    if error.code() == grpc.StatusCode.UNIMPLEMENTED and "feature level" in error.details():
-                        raise Unsupported(f"the member refuses: {error.details()}") from error
                     raise ValueError(f"the member refuses: {error.details()}") from error
                 if is_final or is_too_late or not (terms.deadline if may_be_applied else terms.apply_by).allows_retry():
                     if may_be_applied:

@@ -119,7 +119,7 @@ impl<M: StateMachine> Application<M> {
         self.propose_all(None, commands, timeout).await
     }
 
-    /// Like [`propose_many`](Self::propose_many), with an idempotency key of 1 to 256 bytes. It needs feature level 4.
+    /// Like [`propose_many`](Self::propose_many), with an idempotency key of 1 to 256 bytes.
     ///
     /// A later call with the same key and commands, at any member, applies only those that are missing, and returns the first results of the others.
     ///

@@ -70,8 +70,7 @@ impl Error {
         self.is_refused_with(Code::FailedPrecondition)
     }
 
-    /// Whether this is [`Refused`](Self::Refused) because the pod's replica does not support a [`Client`](crate::Client), or the cluster's
-    /// feature level is too low for a bulk call with a key.
+    /// Whether this is [`Refused`](Self::Refused) because the pod's replica does not support a [`Client`](crate::Client).
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         self.is_refused_with(Code::Unimplemented)

@@ -53,7 +53,6 @@ impl Node {
             self.elections.forget_offers();
             self.report();
         }
-        self.take_over_to_raise_level();
         self.announce();
     }
 

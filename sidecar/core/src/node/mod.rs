@@ -82,8 +82,6 @@ pub struct Node {
     lease_calls: LeaseCalls,
     lessor: Lessor,
     admin: Admin,
-    /// How long this member has followed a leader that does not raise the cluster to the oldest feature level.
-    ticks_below_oldest_level: u32,
     out: Effects,
 }
 
@@ -121,7 +119,6 @@ impl Node {
             replica: ReplicaReport::default(),
             lessor: Lessor::default(),
             admin: Admin::new(config.nonce),
-            ticks_below_oldest_level: 0,
             config,
             out: Effects::default(),
         };

@@ -50,16 +50,13 @@ impl From<&LeaseRequestWire> for LeaseRequest {
     }
 }
 
-/// A follower's batch.
+/// A follower's batch. Tag 3 is reserved: members of 0.5.0 send it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct LeaseRequestsWire {
     #[prost(fixed64, tag = "1")]
     pub(crate) batch: u64,
     #[prost(message, repeated, tag = "2")]
     pub(crate) requests: Vec<LeaseRequestWire>,
-    /// Always true. Without it, a leader of 0.4.0 stops all countdowns while the batch waits.
-    #[prost(bool, tag = "3")]
-    pub(crate) reports_queue: bool,
 }
 
 /// The leases whose keepalives are queued at a follower, behind its batch. It has no response.

@@ -97,7 +97,6 @@ fn of_disk(
         }),
         tls_problem: String::new(),
         archive: None,
-        can_exclude_keys: false,
         migration_problem: String::new(),
         excluded_keys: None,
         staged: None,

@@ -8,7 +8,7 @@ use outrigger_core::mvcc::{Content, Import, Version};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_etcd_file::{self as etcd_file, Origin};
-use outrigger_proto::v1::FoundFromRequest;
+use outrigger_proto::v1::RestoreRequest;
 use outrigger_tests::attacks::peak_bytes;
 use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
@@ -54,8 +54,8 @@ async fn verifying_takes_32_bytes_a_key_and_restoring_little_more_than_the_membe
     ensure!(verifying <= FIXED_BYTES + 32 * u64::from(KEYS), "verifying took {} MiB", verifying >> 20);
 
     let (cluster_id, sha256) = (founding.cluster_id, etcd_file::sha256(&file)?.0.to_vec().into());
-    let request = FoundFromRequest { founding: Some(founding), sha256, revision_bump: 0 };
-    let found = async || Ok(cluster.member(0)?.admin()?.found_from(request.clone()).await?);
+    let request = RestoreRequest { founding: Some(founding), sha256, ..RestoreRequest::default() };
+    let found = async || Ok(cluster.member(0)?.admin()?.restore(request.clone()).await?);
     cluster.seen("the bootstrap", found).await?;
     cluster.configured(1).await?;
     cluster.form(cluster_id).await?;

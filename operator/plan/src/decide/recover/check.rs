@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::{PATIENCE, blocked, canceled, is_quorum, needs_consent, too_old, waiting, write};
+use super::{PATIENCE, blocked, canceled, is_quorum, is_too_old_for, needs_consent, waiting, write};
 use crate::decide::step::{Decision, RecoveryStep, Step};
 use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging, Survivor, backup_founder};
 use crate::founding::Permit;
@@ -190,8 +190,11 @@ fn permit(facts: &Facts, record: &Record, survivors: &[(PodId, &Survivor)], sour
             "{founder} has the newest data, but spec.replicas excludes it: raise spec.replicas"
         ));
     }
-    if let Some(why) = too_old(facts, record, pod, report) {
-        return blocked(why);
+    if is_too_old_for(record, report) {
+        return blocked(format!(
+            "{founder} runs version {}, which is too old for this recovery: remove or update spec.sidecar.image",
+            report.version
+        ));
     }
     let revisions = survivors.iter().map(|(_, survivor)| survivor.revision);
     let known = revisions.fold(staged.revision.max(record.revision), i64::max);

@@ -1,8 +1,9 @@
 //! Accepts or refuses a request. Everything that can be checked while the old cluster runs is checked here, before any pod stops.
 
-use super::{RecoveryStep, canceled, deleted_volumes, is_quorum, restarted, waiting, write};
+use super::{RecoveryStep, canceled, deleted_volumes, is_quorum, is_too_old_for, restarted, waiting, write};
 use crate::decide::plan;
 use crate::decide::step::{Decision, Step};
+use crate::decide::wait::Wait;
 use crate::facts::Facts;
 use crate::founding::Founding;
 use crate::ids::{ClusterId, PerPool, PodId, Pool};
@@ -78,7 +79,10 @@ fn refusal(facts: &Facts, record: &Record) -> Option<String> {
     }
     // Without a quorum no rolling update runs, so an outdated pod gets the spec's image only in the recovery.
     let mut current = facts.voter_pods().filter(|(_, pod)| has_quorum || !pod.outdated);
-    let too_old = current.find_map(|(ordinal, pod)| super::too_old(facts, record, ordinal, pod.report()?));
+    let too_old = current.find_map(|(id, pod)| {
+        let version = pod.report().filter(|report| is_too_old_for(record, report))?.version.clone();
+        Some(Wait::ColdUpgradeNeeded { pods: vec![facts.name.pod(id)], version }.to_string())
+    });
     too_old.or_else(|| deleted_volumes(facts, record))
 }
 

@@ -334,11 +334,14 @@ fn nothing_is_recorded_or_stopped_until_the_backup_is_verified() {
 #[test]
 fn an_old_sidecar_refuses_exclusions_before_pods_stop_or_blocks_before_the_bootstrap() {
     let leased = Exclusions { leased_keys: true, ..Exclusions::default() };
-    let make_old = |world: &mut World| edit_all(&mut world.facts, |report| report.can_exclude_keys = false);
+    let make_old =
+        |world: &mut World| edit_all(&mut world.facts, |report| report.version = "0.4.0".to_owned());
     for (exclude, stage) in [(leased.clone(), Stage::Refused), (Exclusions::default(), Stage::Complete)] {
         let mut world = rollback(Some(exclude));
         make_old(&mut world);
         assert_eq!(world.finish(), stage);
+        let message = &world.record().message;
+        assert_eq!(message.contains("set spec.hibernated to true"), stage == Stage::Refused, "{message}");
     }
     // Without a quorum, only the recovery can give outdated pods the new image.
     let mut world = World::new(&ONE_LEFT);
@@ -347,8 +350,10 @@ fn an_old_sidecar_refuses_exclusions_before_pods_stop_or_blocks_before_the_boots
     world.facts.pods.values_mut().for_each(|pod| pod.outdated = true);
     world.run(4);
     make_old(&mut world);
-    assert!(world.blocked().contains("--keep-all-keys"));
-    edit_all(&mut world.facts, |report| (report.can_exclude_keys, report.excluded_keys) = (true, Some(4)));
+    assert!(world.blocked().contains("update spec.sidecar.image"));
+    edit_all(&mut world.facts, |report| {
+        (report.version, report.excluded_keys) = ("0.5.0".to_owned(), Some(4));
+    });
     assert!(matches!(world.run(1), Some(Decision::Act(Step::Found { exclude, .. })) if exclude == leased));
     assert!(world.finish() == Stage::Complete && world.record().message.ends_with("excluded keys: 4"));
 }

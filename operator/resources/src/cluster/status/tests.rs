@@ -33,11 +33,11 @@ fn a_healthy_cluster_is_ready_and_says_who_leads() {
 fn the_version_is_the_members_and_shows_a_roll() {
     let mut facts = healthy(3);
     let version = |facts: &Facts| of(facts, &RaftClusterStatus::default(), 1).version;
-    assert_eq!(version(&facts).as_deref(), Some("0.4.0"));
+    assert_eq!(version(&facts).as_deref(), Some("0.5.0"));
     if let Answer::Report(report) = &mut facts.pods.get_mut(&PodId::main(2)).unwrap().answer {
-        report.version = "0.5.0".to_owned();
+        report.version = "0.6.0".to_owned();
     }
-    assert_eq!(version(&facts).as_deref(), Some("0.4.0, 0.5.0"));
+    assert_eq!(version(&facts).as_deref(), Some("0.5.0, 0.6.0"));
     (0..3).for_each(|pod| silence(&mut facts, pod));
     assert_eq!(version(&facts), None);
 }

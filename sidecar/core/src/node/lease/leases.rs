@@ -100,7 +100,7 @@ impl Node {
                 self.lessor.asked(Asked { from: leader, number, requests });
             } else {
                 let requests = requests.iter().map(LeaseRequestWire::from).collect();
-                let batch = LeaseRequestsWire { batch: number, requests, reports_queue: true };
+                let batch = LeaseRequestsWire { batch: number, requests };
                 self.send(leader, PeerOp::Leases(batch));
             }
         }
@@ -139,7 +139,7 @@ impl Node {
 
     /// A follower's batch. Whoever does not lead says so, so that the follower asks the next leader at once.
     pub(in crate::node) fn leases_asked(&mut self, from: MemberId, asked: LeaseRequestsWire) {
-        let LeaseRequestsWire { batch, requests, reports_queue: _ } = asked;
+        let LeaseRequestsWire { batch, requests } = asked;
         if self.is_leader() && requests.len() <= MAX_BATCH {
             let requests = requests.iter().map(LeaseRequest::from).collect();
             self.lessor.asked(Asked { from, number: batch, requests });

@@ -95,16 +95,3 @@ fn a_leader_raises_a_lower_level_without_the_delay_and_without_an_absent_member(
         assert_eq!(levels(&cluster), [Level::OLDEST; 3]);
     }
 }
-
-#[test]
-fn a_follower_takes_over_from_a_leader_that_leaves_the_level_too_low() {
-    let mut cluster = formed_at(Level::THIRD);
-    // The leader gets no ticks, so it proposes no rise. The follower does not campaign within one election timeout.
-    for _ in 0..10 {
-        assert_eq!(cluster.leader(), Some(MemberId(1)));
-        cluster.members.get_mut(&MemberId(3)).unwrap().node.raw.raft.election_elapsed = 0;
-        cluster.event(MemberId(3), Event::Tick);
-        cluster.settle();
-    }
-    assert_eq!((cluster.leader(), levels(&cluster)), (Some(MemberId(3)), vec![Level::OLDEST; 3]));
-}

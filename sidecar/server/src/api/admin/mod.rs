@@ -203,18 +203,6 @@ impl Admin for AdminContext {
         Ok(Response::new(v1::StagePreviousResponse {}))
     }
 
-    async fn found_from(
-        &self,
-        request: Request<v1::FoundFromRequest>,
-    ) -> Result<Response<v1::FoundResponse>, Status> {
-        let (metadata, extensions, request) = request.into_parts();
-        let v1::FoundFromRequest { founding, sha256, revision_bump } = request;
-        // Restore would take an empty digest for "no file".
-        convert::sha256(&sha256)?;
-        let request = v1::RestoreRequest { founding, sha256, revision_bump, ..v1::RestoreRequest::default() };
-        self.restore(Request::from_parts(metadata, extensions, request)).await
-    }
-
     async fn restore(
         &self,
         request: Request<v1::RestoreRequest>,

@@ -70,7 +70,6 @@ fn of_process(identity: &Identity, standing: &ProcessState) -> v1::StatusRespons
         is_staged_migration: standing.staged.is_some() && standing.migration.is_some(),
         previous: standing.previous.as_ref().map(previous),
         limits: Some(identity.limits),
-        can_exclude_keys: true,
         excluded_keys: standing.excluded_keys,
         ..v1::StatusResponse::default()
     }

@@ -241,7 +241,6 @@ mod tests {
             ("/outrigger.v1.Admin/ConfirmSkip", [true, true, false, false, false]),
             ("/outrigger.v1.Admin/SkipCommand", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Stage", [false, false, true, false, true]),
-            ("/outrigger.v1.Admin/FoundFrom", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Restore", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Found", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Form", [false, false, true, false, false]),
