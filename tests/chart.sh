@@ -48,8 +48,7 @@ done
 
 # --- `helm upgrade --reuse-values` renders with the previous release's defaults, which lack every value that was added since
 cp -r "$chart" "$work/reused"
-# The changelog's step replaces the one default that is refused now.
-reuse() { sed 's/^defaultAccess: Open$/defaultAccess: Namespace/' "$1" >"$work/reused/values.yaml"; }
+reuse() { cp "$1" "$work/reused/values.yaml"; }
 for values in tests/releases/*/values.yaml; do
   reuse "$values"
   diff -u <(helm template outrigger "$chart") <(helm template outrigger "$work/reused") >"$work/diff" ||

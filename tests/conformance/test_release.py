@@ -30,9 +30,11 @@ from test_python import deposit, request
 
 pytestmark = pytest.mark.release
 
-PREVIOUS = "7a70a7ce"
+PREVIOUS = "1869c9be"
 # The Python libraries of earlier releases need no build, and only write the states that the current one must load.
-WITH_STREAMING = ["c27cb4c8", "d33a03ca", "a75ce7b6", PREVIOUS]
+# This is the last one that chose between `save` and `save_to` without an option.
+LAST_GUESSING = "7a70a7ce"
+WITH_STREAMING = ["c27cb4c8", "d33a03ca", "a75ce7b6", LAST_GUESSING, PREVIOUS]
 WITHOUT_STREAMING = "696bd0b"
 
 
@@ -140,8 +142,8 @@ def test_the_file_of_the_released_ledger_opens_with_the_current_library(release:
         *[(WITHOUT_STREAMING, machine, {"streaming": False}) for machine in ("Importing", "Exporting", "Tabular")],
         (WITHOUT_STREAMING, "Unsuited", {"streaming": False, "digest": False, "create_on_caller": True}),
         *[(release, "TwoFormats", {}) for release in WITH_STREAMING],
-        (PREVIOUS, "Stubbed", {"streaming": True}),
-        (PREVIOUS, "Tabular", {"streaming": False}),
+        (LAST_GUESSING, "Stubbed", {"streaming": True}),
+        (LAST_GUESSING, "Tabular", {"streaming": False}),
     ],
 )
 def test_a_released_python_program_exchanges_states_whatever_its_methods_are_called(

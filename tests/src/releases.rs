@@ -32,10 +32,12 @@ pub const FOURTH: Release = Release { commit: "d33a03ca", features: Features::Le
 pub const FIFTH: Release = Release { commit: "a75ce7b6", features: Features::Level3 };
 /// Version 0.4.0, which closes feature level 4 and adds a singleton's files.
 pub const SIXTH: Release = Release { commit: "7a70a7ce", features: Features::Level4 };
+/// Version 0.5.0, which stores a singleton's files in format 2, without a new feature level.
+pub const SEVENTH: Release = Release { commit: "1869c9be", features: Features::Level4 };
 /// The only release whose binaries are tested: it can be upgraded without a stop, and rolled back to.
-pub const PREVIOUS: Release = SIXTH;
+pub const PREVIOUS: Release = SEVENTH;
 /// All releases, oldest first.
-pub const ALL: [Release; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+pub const ALL: [Release; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 /// Small limits, so that little data fills a WAL segment and triggers a snapshot. Every release has these flags.
 pub const SMALL_WAL_FLAGS: [&str; 3] =

@@ -12,7 +12,7 @@ use outrigger_tests::cluster::{Cluster, STEP};
 use outrigger_tests::nemesis::progress;
 use outrigger_tests::releases::application::{ListApp, STAMPED};
 use outrigger_tests::releases::contents::{self, Contents};
-use outrigger_tests::releases::{FIFTH, Features, PREVIOUS, SMALL_WAL_FLAGS, users, writes};
+use outrigger_tests::releases::{Features, PREVIOUS, SMALL_WAL_FLAGS, users, writes};
 use outrigger_tests::workload::{Plan, Workload};
 use outrigger_tests::{binaries, verdict};
 use tempfile::TempDir;
@@ -21,14 +21,14 @@ use tempfile::TempDir;
 const LAG_BYTES: usize = 17 << 20;
 
 #[tokio::test]
-async fn cold_upgrade_from_7a70a7ce_keeps_all_data() -> Result<()> {
+async fn cold_upgrade_from_1869c9be_keeps_all_data() -> Result<()> {
     let mut upgrade = Upgrade::start(&Version::previous()?).await?;
     upgrade.restart(&[0, 1, 2], &Version::current()?).await?;
     upgrade.finish().await
 }
 
 #[tokio::test]
-async fn rollback_to_7a70a7ce_works_until_the_feature_level_rises() -> Result<()> {
+async fn rollback_to_1869c9be_works_until_the_feature_level_rises() -> Result<()> {
     let mut upgrade = Upgrade::start(&Version::previous()?).await?;
     upgrade.restart(&[0, 1, 2], &Version::current()?.delayed()).await?;
     writes::force_snapshot(&upgrade.cluster).await?;
@@ -36,12 +36,12 @@ async fn rollback_to_7a70a7ce_works_until_the_feature_level_rises() -> Result<()
 }
 
 #[tokio::test]
-async fn a_new_cluster_rolls_back_to_7a70a7ce() -> Result<()> {
+async fn a_new_cluster_rolls_back_to_1869c9be() -> Result<()> {
     Upgrade::start(&Version::current()?).await?.roll_back_and_finish().await
 }
 
 #[tokio::test]
-async fn learners_work_during_an_upgrade_from_7a70a7ce() -> Result<()> {
+async fn learners_work_during_an_upgrade_from_1869c9be() -> Result<()> {
     let (old, new) = (Version::previous()?, Version::current()?);
     let mut upgrade = Upgrade::start(&old).await?;
     let learners = upgrade.cluster.add_learners(2).await?;
@@ -58,29 +58,8 @@ async fn learners_work_during_an_upgrade_from_7a70a7ce() -> Result<()> {
     upgrade.finish().await
 }
 
-/// The previous release keeps the level of the one before it until `--raise-level-after` is over.
 #[tokio::test]
-async fn a_roll_from_7a70a7ce_does_not_wait_for_its_feature_level_to_rise() -> Result<()> {
-    let (old, new) = (Version::previous()?.delayed(), Version::current()?.delayed());
-    let folder = FIFTH.extract("wal")?;
-    let cluster = spawn_all(&old, &folder).await?;
-    cluster.serving().await?;
-    writes::clear_alarms(cluster.member(0)?.address).await?;
-    let mut upgrade = Upgrade::under_load(cluster, folder).await?;
-    ensure!(upgrade.cluster.leader_status().await?.level == 3);
-
-    // A leader of the previous release stays in office.
-    let follower = (upgrade.cluster.leader().await? + 1) % 3;
-    upgrade.restart(&[follower], &new).await?;
-    ensure!(upgrade.cluster.status(follower).await?.level == 4);
-    for ordinal in (0..3).filter(|ordinal| *ordinal != follower) {
-        upgrade.restart(&[ordinal], &new).await?;
-    }
-    upgrade.finish().await
-}
-
-#[tokio::test]
-async fn rolling_upgrade_from_7a70a7ce_keeps_all_data() -> Result<()> {
+async fn rolling_upgrade_from_1869c9be_keeps_all_data() -> Result<()> {
     let (old, new) = (Version::previous()?, Version::current()?);
     let mut upgrade = Upgrade::start(&old).await?;
 
@@ -125,7 +104,7 @@ impl Version {
     }
 }
 
-/// Starts three members on the volumes in the folder, or on new ones.
+/// Starts three members on new volumes in the folder.
 async fn spawn_all(version: &Version, folder: &TempDir) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(&version.program, folder.path(), 3).await?;
     cluster.extra_flags = SMALL_WAL_FLAGS.map(str::to_owned).into();
@@ -156,10 +135,7 @@ impl Upgrade {
         writes::force_snapshot(&cluster).await?;
         writes::round(member, PREVIOUS.features, 2).await?;
         ListApp::connect(member).await?.append_at_once("batched", 8).await?;
-        Self::under_load(cluster, folder).await
-    }
 
-    async fn under_load(cluster: Cluster, folder: TempDir) -> Result<Self> {
         let before = Contents::of_member(cluster.member(0)?, PREVIOUS.features, None).await?;
         // The pause leaves CPU time for the unoptimized members.
         let plan = Plan { pause: Duration::from_millis(40), ..Plan::contended(cluster.endpoints(), 34) };

@@ -17,7 +17,7 @@
 //! | `lost-archive` | from 0.3.0: a backup store with a segment and a base of format 2 |
 //! | `migrated-snapshot`, `migrated-wal` | from level 4: three volumes with amended keys, idempotency keys and an arbiter |
 //! | `keyed-backup` | from level 4: a backup of format 4, with the keys of bulk calls |
-//! | `files` | from 0.4.0: a singleton's files in a volume, a backup and a backup store, and the wrapper's directory |
+//! | `files` | from 0.4.0: a singleton's files in a volume, a backup and a backup store, and the wrapper's directory; from 0.5.0, in format 2 |
 
 mod application;
 mod files;

@@ -2,6 +2,7 @@
 //!
 //! The expected contents of the fixtures use this form, so the text of a line must not change.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,6 +14,8 @@ use serde::{Deserialize, Serialize};
 
 /// The recorded program sets times before this one, in 2017. An export gives its own time to a file whose time is not stored.
 const SET_BEFORE_SECONDS: i64 = 1_500_000_000;
+/// File systems differ in which small runs of zeros they allocate.
+const MIN_HOLE_BYTES: u64 = 1 << 20;
 
 /// What a release exported.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -27,11 +30,14 @@ pub struct Exports {
 
 /// One sorted line for each path below `root`: its kind, and its mode, size, SHA-256 and time or its target.
 ///
+/// A file with large holes gets a further line, and so does each pair of names of one file.
+///
 /// # Errors
 /// When a path cannot be read.
 pub fn list(root: &Path) -> Result<Vec<String>> {
     let escaped = |path: &Path| path.as_os_str().as_bytes().escape_ascii().to_string();
     let (mut lines, mut directories) = (Vec::new(), vec![PathBuf::from(root)]);
+    let mut names_by_inode = BTreeMap::<u64, Vec<String>>::new();
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
@@ -52,6 +58,14 @@ pub fn list(root: &Path) -> Result<Vec<String>> {
                 };
                 let size = metadata.len();
                 lines.push(format!("{name} file mode={mode:o} size={size} sha256={}{time}", hash.concat()));
+                if size.saturating_sub(metadata.blocks() * 512) >= MIN_HOLE_BYTES {
+                    lines.push(format!("{name} has holes"));
+                }
+                let others = names_by_inode.entry(metadata.ino()).or_default();
+                for other in &*others {
+                    lines.push(format!("{} is also {}", other.min(&name), other.max(&name)));
+                }
+                others.push(name);
             }
         }
     }

@@ -2,10 +2,11 @@
 //!
 //! The fixture has the volume `orders-0`, its `backup.db`, the backup store `store`, and the wrapper's `directory`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use outrigger_tests::archiver::Backups;
-use outrigger_tests::releases::Features;
 use outrigger_tests::releases::files::{self, Exports};
+use outrigger_tests::releases::{Features, SEVENTH, SIXTH};
+use serde_json::Value;
 
 use super::{for_each_release, prepare, restore, start, unpack_as};
 
@@ -43,6 +44,29 @@ async fn the_same_files_are_extracted_from_a_released_store() -> Result<()> {
         check(&backups, &earlier, &expected.earlier).await
     })
     .await
+}
+
+/// What no fixture contains could become unreadable without failing a test.
+#[tokio::test]
+async fn the_fixtures_have_both_formats_and_what_format_2_added() -> Result<()> {
+    for (release, format) in [(SIXTH, 1), (SEVENTH, 2)] {
+        let folder = release.extract("files")?;
+        let mut cluster = prepare(&folder, 1).await?;
+        start(&mut cluster).await?;
+        let head = cluster.get(0, "outrigger.dev/files/_/head").await?.context("no head")?;
+        ensure!(serde_json::from_str::<Value>(&head)?["format"] == format, "{} has {head}", release.commit);
+    }
+    let (_, Exports { latest, .. }) = unpack_as(SEVENTH, "files")?;
+    for wanted in [
+        "sparse.bin has holes",
+        "first-name is also nested/second-name",
+        "link link target=nested/deeper/secret",
+        "chunks.bin file mode=644 size=250000 ",
+        "open.log file mode=644 size=23 ",
+    ] {
+        ensure!(latest.iter().any(|line| line.starts_with(wanted)), "{wanted:?} is not in {latest:#?}");
+    }
+    Ok(())
 }
 
 /// Runs a command that writes a directory, and compares that.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use futures::{TryStreamExt, stream};
 use outrigger_core::types::ClusterId;
-use outrigger_proto::v1::{FoundFromRequest, Phase, StagePreviousRequest};
+use outrigger_proto::v1::{Phase, RestoreRequest, StagePreviousRequest};
 use outrigger_storage::fs::RealFs;
 use outrigger_storage::snapshot_store::SnapshotStore;
 use outrigger_tests::binaries;
@@ -26,8 +26,8 @@ use outrigger_tests::local_runner::LocalRunner;
 use outrigger_tests::releases::application::{ListApp, VersionedListApp};
 use outrigger_tests::releases::contents::Contents;
 use outrigger_tests::releases::{
-    ALL, FIFTH, FIRST, FOURTH, Features, Release, SECOND, SIXTH, SMALL_WAL_FLAGS, THIRD, losses, users,
-    writes,
+    ALL, FIFTH, FIRST, FOURTH, Features, Release, SECOND, SEVENTH, SIXTH, SMALL_WAL_FLAGS, THIRD, losses,
+    users, writes,
 };
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -138,7 +138,11 @@ async fn check_recovery(release: Release, source: Option<&str>) -> Result<()> {
     let founding = cluster.founding().await?;
     let id = founding.cluster_id;
     admin
-        .found_from(FoundFromRequest { founding: Some(founding), sha256: staged.sha256, revision_bump: 0 })
+        .restore(RestoreRequest {
+            founding: Some(founding),
+            sha256: staged.sha256,
+            ..RestoreRequest::default()
+        })
         .await?;
     cluster.configured(1).await?;
     cluster.form(id).await?;
@@ -162,6 +166,9 @@ fn snapshot_fixtures_contain_every_chunk_kind() -> Result<()> {
         (SIXTH, "snapshot", 5, (1..=14).chain([17]).collect()),
         (SIXTH, "lost", 5, vec![15, 16, 17]),
         (SIXTH, "migrated-snapshot", 5, vec![17]),
+        (SEVENTH, "snapshot", 5, (1..=14).chain([17]).collect()),
+        (SEVENTH, "lost", 5, vec![15, 16, 17]),
+        (SEVENTH, "migrated-snapshot", 5, vec![17]),
     ] {
         let (folder, expected) = unpack(release, name)?;
         let store = snapshot_store(&folder, &expected)?;

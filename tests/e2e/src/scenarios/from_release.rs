@@ -2,7 +2,6 @@
 
 mod cluster_chart;
 mod recovery;
-mod unnamed;
 mod users;
 
 use std::path::PathBuf;
@@ -13,7 +12,6 @@ use serde_json::{Value, json};
 
 use self::cluster_chart::ChartCluster;
 use self::recovery::HeldRecovery;
-use self::unnamed::Unnamed;
 use self::users::SecuredCluster;
 use super::end_operators;
 use super::upgrade::{helm, rolled_out, upgrade};
@@ -25,9 +23,8 @@ use crate::{Outcome, Released, World, seen};
 
 pub(super) const TAG: &str = concat!(":", env!("CARGO_PKG_VERSION"));
 
-/// `--reuse-values` keeps the release's default of `defaultAccess`, which is refused.
-pub(super) const TO_CURRENT: [&str; 3] =
-    ["--set=image.tag=", "--set=sidecar.image.tag=", "--set=defaultAccess=Namespace"];
+/// `--reuse-values` would keep the release's images.
+pub(super) const TO_CURRENT: [&str; 2] = ["--set=image.tag=", "--set=sidecar.image.tag="];
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let mut outcome = None;
@@ -43,10 +40,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     apply_example(release, kubectl, "orders.yaml").await?;
     // Without an affinity of their own, the pods get the release's default spread.
-    let shop =
-        Subject::create(kubectl, "shop", &json!({"access": null, "template": {"spec": {"affinity": null}}}))
-            .await?;
-    let unnamed = Unnamed::start(kubectl).await?;
+    let shop = Subject::create(kubectl, "shop", &json!({"template": {"spec": {"affinity": null}}})).await?;
     for name in ["orders", "shop"] {
         rolled_out(kubectl, name, &format!(":released-{}", release.commit)).await?;
     }
@@ -65,8 +59,6 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     }
     let writer = Writer::start(shop.service().await?)?;
 
-    // The changelog's step, for a cluster with clients outside its pods.
-    shop.patch(&json!({"access": {"scope": "Open"}})).await?;
     upgrade(world, &TO_CURRENT).await?;
     for name in ["orders", "shop"] {
         rolled_out(kubectl, name, TAG).await?;
@@ -82,7 +74,6 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     Containers::of(kubectl, "shop").await?.ensure_updated_in_place(&containers, &image)?;
     seen("helm upgrade: every member keeps its id and its history, and no application restarts");
     let outcome = Outcome::of(writer.finish().await?).within(Duration::from_secs(5))?;
-    unnamed.check().await?;
     secured.check().await?;
     recovery.finish().await?;
     chart.check().await?;

@@ -1,6 +1,7 @@
 //! `helm upgrade` under a release's `examples/singleton.yaml`. Its pods keep the release's wrapper, while their sidecars and hooks are updated in place.
 
 use anyhow::{Context, Result, ensure};
+use outrigger_tests::wait;
 use serde_json::json;
 
 use super::from_release::{TAG, TO_CURRENT, install_release};
@@ -10,7 +11,7 @@ use crate::pod_process::PodProcess;
 use crate::scenarios::singleton::runs::{PROGRAM, Runs};
 use crate::scenarios::singleton::{Fault, fail_over, serves};
 use crate::scenarios::upgrade::{rolled_out, upgrade};
-use crate::subject::Subject;
+use crate::subject::{CHANGE, Subject};
 use crate::{Outcome, Released, World, seen};
 
 const NAME: &str = "web";
@@ -69,14 +70,18 @@ impl SingletonCluster {
         ensure!(next.pod != active_pod, "the standby has not taken over from {active_pod}");
         seen("the standby takes over from a deleted pod, and the leader Service follows");
 
+        let before = Containers::selected(kubectl, APPLICATION_PODS).await?;
         web.patch(&json!({"template": {"metadata": {"annotations": {"restarted": "once"}}}})).await?;
-        serves(&web, &runs).await?;
-        web.until("a proven version", |status| {
-            let proven = status.singleton.as_ref().and_then(|singleton| singleton.proven_version.as_ref());
-            proven.map(drop).context("the pods still have the released template")
+        wait::until_ok("new pods", 2 * CHANGE, async || {
+            let now = Containers::selected(kubectl, APPLICATION_PODS).await?;
+            for (name, old) in &before.0 {
+                ensure!(now.pod(name)?.uid != old.uid, "{name} still has the earlier template");
+            }
+            anyhow::Ok(())
         })
         .await?;
-        seen("the next change of the template brings the current wrapper, without an overlap");
+        serves(&web, &runs).await?;
+        seen("the next change of the template replaces the last released wrapper, without an overlap");
         kubectl.run(&["delete", "raftcluster", NAME, "--cascade=foreground"]).await.map(drop)
     }
 }

@@ -16,7 +16,7 @@ watchNamespaces: []
 rollsAtOnce: 5
 clusterDomain: cluster.local
 openshift: auto
-defaultAccess: Open
+defaultAccess: Namespace
 networkPolicy:
   enabled: true
 certificates:

@@ -32,7 +32,7 @@ spec:
     # compaction: {mode: Periodic, retention: 1h} # history to read and watch from; or {mode: Revision, retention: "10000"}, or {mode: None}
 
   storage:
-    size: 4Gi # at least 4 × quota + 512Mi: the WAL, two snapshots and one being received
+    size: 4Gi # at least 1.25 × quota + 2Gi, or 4 × quota + 512Mi if that is less
     # storageClassName: fast  # the default class when absent
 
   updateStrategy:
