@@ -64,7 +64,7 @@ spec:
             - --no-network-policies
             {{- end }}
             {{- if eq (toString .Values.defaultAccess) "Open" }}
-            {{- fail "defaultAccess=Open is refused: set spec.access on each RaftCluster that has clients in other pods (CHANGELOG.md, 0.5.0), and then pass --set defaultAccess=Namespace" }}
+            {{- fail "defaultAccess=Open is refused: set spec.access on each RaftCluster that has clients in other pods (CHANGELOG.md, From 0.4.0 or earlier), and then pass --set defaultAccess=Namespace" }}
             {{- else if eq (toString .Values.defaultAccess) "Pod" }}
             - --default-access=Pod
             {{- end }}
