@@ -121,12 +121,6 @@ impl Phase {
     }
 }
 
-/// Whether the candidate with this key reads format 2 of a singleton's files.
-#[must_use]
-pub fn reads_format_2(key: &[u8]) -> bool {
-    key.ends_with(KEY_SUFFIX.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

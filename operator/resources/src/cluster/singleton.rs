@@ -69,17 +69,6 @@ pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
         unchanged_for: age(&status.since).unwrap_or_default(),
         record: Record { proven: previous.proven_version.clone(), trial: previous.trial.as_ref().map(trial) },
     };
-    // The first run of an updated pod converts the files, and waits for such a wrapper to leave. So there is nothing to fall back on.
-    let earlier = response
-        .iter()
-        .flat_map(|response| &response.candidates)
-        .filter(|candidate| candidate.lacks_files_format);
-    for pod in earlier
-        .filter(|_| wanted.files.is_some())
-        .filter_map(|candidate| facts.name.pod_id(&candidate.member))
-    {
-        singleton.pods.remove(&pod);
-    }
     singleton.update_record(facts.rollout.min_ready);
     if let Some(response) = response {
         status.standbys = standbys::working(observed, response, &singleton, &facts.name);

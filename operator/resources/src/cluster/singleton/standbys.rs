@@ -20,14 +20,12 @@ pub(super) fn working(
 ) -> Vec<String> {
     let Some((active, others)) = response.candidates.split_first() else { return Vec::new() };
     let failed = singleton.record.trial.as_ref().filter(|trial| trial.failure.is_some());
-    let are_files_converted = observed.wanted.files.is_some() && !active.lacks_files_format;
     let can_take_over = |candidate: &&SingletonCandidate| {
         let Some(pod) = name.pod_id(&candidate.member) else { return false };
         let version = singleton.pods.get(&pod).map(|instance| &instance.version);
         candidate.member != active.member
             && observed.pods.get(&pod).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
             && failed.is_none_or(|trial| Some(&trial.version) != version)
-            && !(are_files_converted && candidate.lacks_files_format)
     };
     let mut pods: Vec<String> =
         others.iter().filter(can_take_over).map(|found| found.member.clone()).collect();

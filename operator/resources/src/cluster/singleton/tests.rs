@@ -12,7 +12,6 @@ fn response(candidates: &[(&str, i64, &str)]) -> SingletonResponse {
         member: member.to_owned(),
         token,
         phase: phase.to_owned(),
-        lacks_files_format: false,
     };
     SingletonResponse {
         candidates: candidates.iter().map(candidate).collect(),
@@ -151,35 +150,6 @@ fn the_files_owner_is_new_only_when_the_files_are() {
         });
         let found = files::owner(&serde_json::from_value(cluster).unwrap(), set.as_ref());
         assert_eq!(found.as_deref(), expected, "{set:?} {recorded:?}");
-    }
-}
-
-#[test]
-fn a_pod_whose_wrapper_cannot_read_the_converted_files_is_not_kept_for_a_trial() {
-    let container = json!({"name": "a", "command": ["a"], "ports": [{"containerPort": 80}], "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
-    let template = json!({"spec": {"containers": [container], "volumes": [{"name": "v", "emptyDir": {}}]}});
-    let pod = json!({"metadata": {"uid": "u", "annotations": {PROGRAM_VERSION_ANNOTATION: "old"}}});
-    let pod: Pod = serde_json::from_value(pod).unwrap();
-    for (has_files, lacks_files_format) in [(true, true), (true, false), (false, true)] {
-        let singleton = json!({"container": "a", "files": has_files.then(|| json!({"volume": "v"}))});
-        let spec = serde_json::from_value(json!({"singleton": singleton, "template": template})).unwrap();
-        let wanted = validate::read(&RaftCluster::new("orders", spec)).0.singleton.unwrap();
-        let mut response = response(&[("orders-0", 5, "verified")]);
-        response.candidates[0].lacks_files_format = lacks_files_format;
-        let previous =
-            SingletonStatus { proven_version: Some("old".to_owned()), ..SingletonStatus::default() };
-        let (pods, mut facts) = ([(PodId::main(0), &pod)].into(), healthy(3));
-        observe(
-            &Observed {
-                wanted: &wanted,
-                response: Some(response),
-                pods,
-                previous,
-                now: Timestamp::UNIX_EPOCH,
-            },
-            &mut facts,
-        );
-        assert_eq!(facts.rollout.singleton.unwrap().needs_trial(), !(has_files && lacks_files_format));
     }
 }
 

@@ -10,7 +10,7 @@ use outrigger_core::lease::LeaseRequest;
 use outrigger_core::types::LeaseId;
 use outrigger_proto::v1::direct_singleton_request::Directive as WireDirective;
 use outrigger_proto::v1::{SingletonCandidate, SingletonFilesResponse, SingletonResponse};
-use outrigger_settings::singleton::{ACCEPTED, Directive, ELECTION, Phase, SOCKET, reads_format_2};
+use outrigger_settings::singleton::{ACCEPTED, Directive, ELECTION, Phase, SOCKET};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tonic::Status;
@@ -46,7 +46,6 @@ pub(super) async fn candidates(node: &NodeHandle) -> Result<SingletonResponse, S
             member: member.cloned().unwrap_or_default(),
             token: key.create_revision,
             phase: phase.map(Phase::name).unwrap_or_default().to_owned(),
-            lacks_files_format: !reads_format_2(&key.key),
         }
     });
     Ok(SingletonResponse {
