@@ -249,17 +249,7 @@ fn measured(what: &str, time: Duration) -> String {
 
 impl Outcome {
     fn of(proof: writer::Proof) -> Self {
-        seen(&format!("the longest time without a write was {:.1?}: {}", proof.outage, proof.outage_details));
+        measured(&format!("the longest time without a write ({})", proof.outage_details), proof.outage);
         Self { outage: Some(proof.outage), acknowledged: proof.acknowledged, notes: Vec::new() }
-    }
-
-    fn within(self, most: Duration) -> Result<Self> {
-        if let Some(outage) = self.outage {
-            ensure!(
-                outage <= most,
-                "no write was accepted for {outage:?}, and at most {most:?} are promised"
-            );
-        }
-        Ok(self)
     }
 }

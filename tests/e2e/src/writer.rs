@@ -10,6 +10,8 @@ use outrigger_tests::history::{Operation, Outcome};
 use outrigger_tests::workload::{self, Plan, Workload};
 use outrigger_tests::{verdict, wait};
 
+use crate::subject::CHANGE;
+
 /// Number of clients; they share two cores with three nodes.
 const CLIENTS: u32 = 4;
 /// Pause between two calls of a client: the load is there to notice an outage, and leaves the two cores to what is tested.
@@ -63,11 +65,14 @@ impl Writer {
         self.workload.acknowledged()
     }
 
-    /// Stops the load, and checks that every acknowledged write is there and that the history is linearizable.
+    /// Waits for further writes, stops the load, and checks that every acknowledged write is there and that the history is linearizable.
     ///
     /// # Errors
     /// The violation.
     pub(crate) async fn finish(self) -> Result<Proof> {
+        // Each client may have had one write in flight.
+        let earlier = self.acknowledged() + u64::from(CLIENTS);
+        wait::until("further writes", CHANGE, async || (self.acknowledged() > earlier).then_some(())).await?;
         let errors = self.workload.errors();
         let history = self.workload.finish().await?;
         let (start, outage) = longest_gap(&history);

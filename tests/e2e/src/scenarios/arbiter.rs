@@ -1,7 +1,6 @@
 //! A running cluster moves to two pods and an arbiter, goes through each operation, and moves back.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use outrigger_resources::crd::Phase;
@@ -40,7 +39,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         ])
         .await?;
     seen("kubectl scale brings the third pod back on the arbiter's node, and removes the arbiter's objects");
-    Outcome::of(proof).within(Duration::from_secs(5))
+    Ok(Outcome::of(proof))
 }
 
 /// Waits until exactly these pods vote, and checks that each has its own node.

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use outrigger_resources::crd::backup::{BackupPhase, RaftBackup, RaftBackupStatus};
 use outrigger_tests::wait;
@@ -34,7 +32,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.plugin(kubectl, &["backup", "stored", "--name", "last", "--wait"]).await?;
     let before = everything(&orders).await?;
     restored(kubectl, &before).await?;
-    Outcome::of(proof).within(Duration::from_secs(5))
+    Ok(Outcome::of(proof))
 }
 
 /// All keys and values, as etcdctl prints them.

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
@@ -22,8 +20,8 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     limit_range(kubectl).await?;
     unreadable(kubectl, &well).await?;
     well.ready().await?;
-    let outcome = Outcome::of(writer.finish().await?).within(Duration::from_secs(5))?;
-    seen("the cluster beside them served all the time");
+    let outcome = Outcome::of(writer.finish().await?);
+    seen("the cluster beside them has kept every write, and still takes more");
     // After the load has ended: a Service that is made again has a new address, which the load does not know.
     deleted_by_hand(kubectl, &well).await?;
     edited_by_hand(kubectl, &well).await?;

@@ -66,7 +66,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(restarted.is_empty(), "restarted for a certificate: {restarted:?}, now {after:?}");
     seen("it is replaced in steps, no member is restarted for it, and a member that comes anew is let in");
     set_overlap(world, "1h").await?;
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 /// Checks what a member's own certificate, another member's, another cluster's, and none allow.

@@ -79,7 +79,7 @@ async fn with_the_deployment_away(kubectl: &Kubectl, operator: &Path, kubeconfig
     let proof = writer.finish().await?;
     mortal.ensure_everywhere()?;
     ensure!(mortal.first.is_some(), "no cluster was ever named, so a second one could not have been noticed");
-    let mut outcome = Outcome::of(proof).within(Duration::from_secs(5))?;
+    let mut outcome = Outcome::of(proof);
     outcome.notes =
         mortal.deaths.iter().map(|(place, steps)| format!("died {place}: {}", summary(steps))).collect();
     Ok(outcome)

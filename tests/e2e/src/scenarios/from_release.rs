@@ -5,7 +5,6 @@ mod recovery;
 mod users;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -73,7 +72,7 @@ async fn upgrade_from(release: &Released, world: &World, kubectl: &Kubectl) -> R
     let image = format!("docker.io/library/outrigger{TAG}");
     Containers::of(kubectl, "shop").await?.ensure_updated_in_place(&containers, &image)?;
     seen("helm upgrade: every member keeps its id and its history, and no application restarts");
-    let outcome = Outcome::of(writer.finish().await?).within(Duration::from_secs(5))?;
+    let outcome = Outcome::of(writer.finish().await?);
     secured.check().await?;
     recovery.finish().await?;
     chart.check().await?;

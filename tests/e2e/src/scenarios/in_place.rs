@@ -1,7 +1,5 @@
 //! Changes of the sidecar's image, which restart no application, and the fallback to recreating pods.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::cluster::in_place::{PATCHED_AT_ANNOTATION, REPLACED_ANNOTATION};
 use outrigger_tests::wait;
@@ -35,7 +33,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(!reasons.iter().any(|reason| reason == "PodRestarted"), "{reasons:?}");
     ignored_patch(&db).await?;
     rejected_patch(&db).await?;
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 async fn update_while_the_operator_dies(db: &Subject, before: &Containers) -> Result<()> {

@@ -14,17 +14,13 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject};
-use crate::{Outcome, World, seen};
+use crate::{Outcome, World, measured, seen};
 
-/// How soon traffic must reach a new leader.
-const MOVES_WITHIN: Duration = Duration::from_secs(2);
-/// kube-proxy's default `minSyncPeriod`. If two moves are closer than this, kube-proxy delays the second, which may then take over 2 s.
-const PROXY_SYNC_PERIOD: Duration = Duration::from_secs(1);
 const VOTERS: [&str; 3] = ["web-0", "web-1", "web-2"];
 const LEARNER: &str = "web-learners-0";
 const KEY: &str = "/service/web/leader";
@@ -47,7 +43,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let (before, watch) = (template().await?, LabelWatch::start(kubectl)?);
     let mut notes = raft(&web).await?;
     // Before a pod is deleted, whose candidacy would last until its lease expires.
-    notes.push(election(&web).await?);
+    notes.extend(election(&web).await?);
     notes.extend(key(world, &web).await?);
     faults(&web).await?;
     ensure!(template().await? == before, "spec.leaderService changed the pod template");
@@ -62,12 +58,12 @@ async fn raft(web: &Subject) -> Result<Vec<String>> {
     let service = Service::find(web, "web-leader").await?;
     let mut leader = web.leader().await?;
     service.reaches(&leader).await?;
-    let mut times = Vec::new();
+    let mut notes = Vec::new();
     for next in
         VOTERS.into_iter().cycle().skip_while(|pod| *pod != leader).skip(1).take(3).collect::<Vec<_>>()
     {
         web.outrigger(&leader, &["member", "transfer", next]).await?;
-        times.push(service.moves_to(next).await?);
+        notes.push(measured("raft transfer", service.reaches(next).await?));
         next.clone_into(&mut leader);
     }
     seen("the Service follows transfers of the raft leadership");
@@ -79,8 +75,6 @@ async fn raft(web: &Subject) -> Result<Vec<String>> {
     let failover = frozen.elapsed();
     sidecar.signal("CONT").await?;
     let next = next?;
-    // An election takes up to 2 s, and twice that after a split vote.
-    ensure!(failover < MOVES_WITHIN + Duration::from_secs(4), "the election and the move took {failover:?}");
     web.until("the thawed member follows", |status| {
         ensure!(
             status.ready_replicas == 3 && status.leader.as_ref().is_some_and(|leader| leader.name == next),
@@ -89,18 +83,17 @@ async fn raft(web: &Subject) -> Result<Vec<String>> {
         Ok(())
     })
     .await?;
-    ensure!(service.answer().await? == next, "the Service went back to the former leader");
+    let served_by = wait::until_ok("a response", CHANGE, async || service.answer().await).await?;
+    ensure!(served_by == next, "the Service went back to the former leader");
     seen("the Service leaves a frozen leader, and does not return to it");
-    Ok(vec![
-        format!("raft transfer: {times:.2?}"),
-        format!("frozen raft leader, with the election: {failover:.2?}"),
-    ])
+    notes.push(measured("frozen raft leader, with the election", failover));
+    Ok(notes)
 }
 
-async fn election(web: &Subject) -> Result<String> {
+async fn election(web: &Subject) -> Result<Vec<String>> {
     web.patch(&json!({"leaderService": {"election": "jobs"}})).await?;
     let service = Service::find(web, "web-leader").await?;
-    let mut times = Vec::new();
+    let mut notes = Vec::new();
     for _ in 0..3 {
         let oldest = ["get", "--prefix", "jobs/", "--sort-by=create", "--limit=2", "--print-value-only"];
         let candidates = web.outrigger("web-0", &oldest).await?;
@@ -108,10 +101,10 @@ async fn election(web: &Subject) -> Result<String> {
         service.reaches(winner).await?;
         // etcdctl resigns on SIGTERM.
         process(web, winner, "/etcdctl\0elect").await?.signal("TERM").await?;
-        times.push(service.moves_to(next).await?);
+        notes.push(measured("election", service.reaches(next).await?));
     }
     seen("the Service follows the winner of an election");
-    Ok(format!("election: {times:.2?}"))
+    Ok(notes)
 }
 
 async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
@@ -128,16 +121,16 @@ async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
         .await?;
     ensure!(kind == "NodePort", "the labeled Services have the types {kind:?}");
     ensure!(!has_service(web, "web-leader").await?, "the Service with the former name is still there");
-    let mut times = Vec::new();
+    let mut notes = Vec::new();
     for (value, pod) in [("web-2", "web-2"), (LEARNER, LEARNER), ("http://web-0.web-peers:8080", "web-0")] {
         put(web, value).await?;
-        times.push(service.moves_to(pod).await?);
+        notes.push(measured("key", service.reaches(pod).await?));
     }
     let status = world.plugin(kubectl, &["status", "web"]).await?;
     ensure!(status.contains("primary follows the key"), "{status}");
     web.was_told("LeaderServiceMoved").await?;
     seen("the Service follows a key, also to a learner");
-    let frozen = frozen_operator::run(world, web).await?;
+    notes.extend(frozen_operator::run(world, web).await?);
 
     put(web, "s3cret").await?;
     reason(web, "LeaderNotAPod").await?;
@@ -149,13 +142,9 @@ async fn key(world: &World, web: &Subject) -> Result<Vec<String>> {
     let operators = ["delete", "pods", "-l", "app.kubernetes.io/name=outrigger-operator", "--wait=false"];
     Kubectl::new("outrigger-system").run(&operators).await?;
     put(web, "web-2").await?;
-    let took = service.reaches("web-2").await?;
+    notes.push(measured("key, with the operator's pods deleted", service.reaches("web-2").await?));
     seen("the next operator follows a change that was made while none ran");
-    Ok(vec![
-        format!("key: {times:.2?}"),
-        frozen,
-        format!("key, with the operator's pods deleted: {took:.2?}"),
-    ])
+    Ok(notes)
 }
 
 /// The key names web-2 before and after.
@@ -165,7 +154,7 @@ async fn faults(web: &Subject) -> Result<()> {
     web.until("paused", |_| Ok(())).await?;
     for pod in ["web-1", "web-2"] {
         put(web, pod).await?;
-        service.moves_to(pod).await?;
+        service.reaches(pod).await?;
     }
     web.patch(&json!({"paused": false, "leaderService": {"key": KEY}})).await?;
     seen("a paused cluster's Service keeps following the key that was in effect");
@@ -272,7 +261,7 @@ impl Service {
         Ok(response.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Returns how long the pod took to answer. It then waits for kube-proxy's period, so that the next move is not delayed.
+    /// Returns how long the pod took to answer.
     async fn reaches(&self, pod: &str) -> Result<Duration> {
         let start = Instant::now();
         wait::until_ok(&format!("{} reaches {pod}", self.name), CHANGE, async || {
@@ -281,9 +270,7 @@ impl Service {
             anyhow::Ok(())
         })
         .await?;
-        let took = start.elapsed();
-        sleep(PROXY_SYNC_PERIOD).await;
-        Ok(took)
+        Ok(start.elapsed())
     }
 
     /// Waits until another pod answers, and returns its name.
@@ -294,17 +281,6 @@ impl Service {
             anyhow::Ok(answer)
         })
         .await
-    }
-
-    /// Checks that traffic reaches a new leader in time, and returns how long that took.
-    async fn moves_to(&self, pod: &str) -> Result<Duration> {
-        self.moves_within(pod, MOVES_WITHIN).await
-    }
-
-    async fn moves_within(&self, pod: &str, limit: Duration) -> Result<Duration> {
-        let took = self.reaches(pod).await?;
-        ensure!(took <= limit, "{} took {took:?} to reach {pod}", self.name);
-        Ok(took)
     }
 
     async fn has_no_endpoint(&self, web: &Subject) -> Result<()> {

@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::crd::RaftClusterStatus;
@@ -45,7 +44,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     seen("a learner whose PVC is deleted rejoins under a new id");
     scale_to_zero_and_back(&wide).await?;
     ensure!(pods(kubectl, "cluster", "uid").await? == voters, "a voter was restarted");
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 async fn lose_all(wide: &Subject, writer: &Writer) -> Result<()> {
@@ -65,7 +64,7 @@ async fn lose_all(wide: &Subject, writer: &Writer) -> Result<()> {
     let holds = |kind| condition(&status, kind).is_some_and(|(holds, _)| holds);
     ensure!(holds("Available") && !holds("Degraded") && status.fault_tolerance == 1, "{status:?}");
     let before = writer.acknowledged();
-    wait::until_ok("writes without learners", Duration::from_secs(20), async || {
+    wait::until_ok("writes without learners", CHANGE, async || {
         ensure!(writer.acknowledged() >= before + 50, "too few were acknowledged");
         anyhow::Ok(())
     })

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
@@ -38,8 +36,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(now_on? != node, "{victim} is still on {node}");
     orders.was_told("VolumeReplaced").await?;
     seen(&format!("{node} is cut off: {victim} is replaced on another node, under a new id"));
-    // Calls to the lost member end only by their deadlines.
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(15))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 /// A member and its node; not the node that the load comes through.

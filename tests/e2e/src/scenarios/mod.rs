@@ -88,7 +88,7 @@ type Running<'a> = Pin<Box<dyn Future<Output = Result<Outcome>> + 'a>>;
 /// Whether other scenarios may run at the same time. A reason completes the sentence "It ...".
 #[derive(Clone, Copy)]
 pub(crate) enum Isolation {
-    /// It changes and observes only its own namespaces, uses little CPU and disk, and its time bounds hold beside two others.
+    /// It changes and observes only its own namespaces, and uses little CPU and disk.
     Shared,
     /// No other scenario runs beside it.
     Alone(&'static str),
@@ -156,7 +156,7 @@ pub(crate) const ON_REQUEST: &[Scenario] = &[
             soak,
             "soak",
             180,
-            Alone("creates StorageClasses and bounds the failovers of PostgreSQL"),
+            Alone("creates StorageClasses, cuts nodes off and stops the operator"),
             "random edits and faults, while Patroni writes rows"
         )
     },
@@ -181,8 +181,8 @@ pub(crate) const ALL: &[Scenario] = &[
         leader_service,
         "leader-service",
         120,
-        Alone("kills and freezes the operator's pods and times a Service to 2 s"),
-        "a Service follows the raft leader, a key and an election within 2 s"
+        Alone("kills and freezes the operator's pods"),
+        "a Service follows the raft leader, a key and an election"
     ),
     scenario!(
         arbiter,
@@ -204,7 +204,7 @@ pub(crate) const ALL: &[Scenario] = &[
             singleton_adopt,
             "singleton-adopt",
             420,
-            Alone("measures an outage"),
+            Shared,
             "adopt moves Django under writes and a StatefulSet of Redis, goes back by itself and on request, and migrations roll out"
         )
     },
@@ -369,7 +369,7 @@ pub(crate) const ALL: &[Scenario] = &[
         point_in_time,
         "point-in-time",
         240,
-        Alone("bounds the lost writes to 10 s"),
+        Shared,
         "rows are archived through failures; a deleted prefix and a deleted namespace are restored"
     ),
     scenario!(
@@ -460,21 +460,21 @@ pub(crate) const ALL: &[Scenario] = &[
         postgres,
         "postgres",
         420,
-        Alone("cuts off a node and bounds the failovers of PostgreSQL"),
+        Alone("cuts off a node"),
         "the Patroni example loses no row in six faults, and its status tells"
     ),
     scenario!(
         postgres_edits,
         "postgres-edits",
         300,
-        Alone("bounds the failovers of up to five PostgreSQL pods"),
+        Alone("loads both cores with five PostgreSQL pods"),
         "a bad image, a rollout and a scale-down spare the primary"
     ),
     scenario!(
         postgres_rollback,
         "postgres-rollback",
         150,
-        Alone("bounds the restart of three PostgreSQL pods"),
+        Alone("loads both cores with three PostgreSQL pods that start at once"),
         "a rollback of Patroni's keys promotes no lagging standby"
     ),
     scenario!(

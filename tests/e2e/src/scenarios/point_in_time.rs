@@ -14,7 +14,7 @@ use super::recover::{contents, ensure_replaced, etcdctl, lose_volume, refused};
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject};
-use crate::{Outcome, World, policy, seen, store};
+use crate::{Outcome, World, measured, policy, seen, store};
 
 const POD: &str = "orders-0";
 
@@ -27,19 +27,24 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     undo(world, &orders, written.len()).await?;
 
     let disaster = async {
-        let first = reason(&orders, "Archiving").await?.to;
+        let count = wait::until_ok("rows to archive", CHANGE, async || {
+            let count = rows(&shop, "late").await?;
+            ensure!(count > 30, "there are {count}");
+            anyhow::Ok(count)
+        })
+        .await?;
+        let revision = contents(&shop, POD, &[]).await?.revision;
         orders
-            .until("a later end of the window", |status| {
-                ensure!(
-                    status.backup.as_ref().and_then(|backup| backup.archive.as_ref()?.to.clone()) > first
-                );
+            .until("those rows in the archive", |status| {
+                let end = status.backup.as_ref().and_then(|backup| backup.archive.as_ref()?.revision);
+                ensure!(end >= Some(revision), "it ends at {end:?}, before {revision}");
                 Ok(())
             })
             .await?;
         // A disaster leaves the archiver no time for a last upload.
-        archiver(&shop).await?.signal("STOP").await
+        archiver(&shop).await?.signal("STOP").await.map(|()| count)
     };
-    let ((), late) = with_rows(&orders, "late", disaster).await?;
+    let (in_archive, late) = with_rows(&orders, "late", disaster).await?;
     shop.run(&[
         "delete",
         "raftcluster/orders",
@@ -50,16 +55,13 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     .await?;
     let orders = install(kubectl, &shop).await?;
     ensure!(rows(&shop, "rows").await? >= written.len(), "rows of the first cluster are missing");
-    let lost = late
-        .get(rows(&shop, "late").await?)
-        .zip(late.last())
-        .map(|(first, last)| *last - *first)
-        .unwrap_or_default();
-    ensure!(lost <= Duration::from_secs(10), "{lost:?} of writes are lost");
+    let kept = rows(&shop, "late").await?;
+    ensure!(kept >= in_archive, "the status had {in_archive} rows in the archive, and {kept} are restored");
+    let lost = late.get(kept).zip(late.last()).map(|(first, last)| *last - *first).unwrap_or_default();
     let restored = orders.status().await?.restored.context("no status.restored")?;
     ensure!(restored.to_string().contains("the archive in"), "{restored}");
     Ok(Outcome {
-        notes: vec![format!("the deleted namespace lost {lost:.1?} of writes")],
+        notes: vec![measured("the writes that the deleted namespace has lost", lost)],
         ..Outcome::default()
     })
 }

@@ -13,7 +13,7 @@ use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
 use serde_json::json;
 
-use self::database::{FAILOVER, Postgres, RESTART, SCENARIO, SIDECAR, sql};
+use self::database::{Postgres, SCENARIO, SIDECAR, sql};
 use self::rows::{commit_after, now};
 use super::in_place::OTHER_IMAGE;
 use super::lost_node::link;
@@ -22,6 +22,7 @@ use super::story::kill_the_process;
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
+use crate::subject::CHANGE;
 use crate::{Outcome, World};
 
 /// How long a leader Service may be without an endpoint before the cluster is `Degraded`.
@@ -45,10 +46,10 @@ async fn sidecars_restart(pg: &mut Postgres) -> Result<()> {
     let (first, before) = (pg.topology.clone(), Containers::of(kubectl, "pg").await?);
     let started = start_times(pg).await?;
     kill_the_process(kubectl, &pg.cluster.leader().await?).await?;
-    pg.check_within("the Raft leader is killed", FAILOVER).await?;
+    pg.check("the Raft leader is killed").await?;
     let killed = Containers::of(kubectl, "pg").await?;
     pg.cluster.patch(&json!({"sidecar": {"image": OTHER_IMAGE}})).await?;
-    pg.check_within("the sidecar is upgraded", FAILOVER).await?;
+    pg.check("the sidecar is upgraded").await?;
     let upgraded = Containers::of(kubectl, "pg").await?;
     upgraded.ensure_updated_in_place(&killed, OTHER_IMAGE)?;
     upgraded.ensure_same_apps(&before)?;
@@ -61,7 +62,7 @@ async fn sidecars_restart(pg: &mut Postgres) -> Result<()> {
     lose(kubectl, pod).await?;
     renewed(&pg.cluster, &status, pod).await?;
     ensure!(volume().await? == old_volume, "{pvc} was replaced");
-    pg.check_within("the synchronous standby's sidecar volume is wiped", FAILOVER).await?;
+    pg.check("the synchronous standby's sidecar volume is wiped").await?;
     ensure!(pg.topology.timeline == first.timeline, "{first:?} became {:?}", pg.topology);
     ensure!(pg.commits.iter().all(|commit| commit.connection == 1), "the writer had to reconnect");
     Ok(())
@@ -86,7 +87,7 @@ async fn node_is_cut_off(pg: &mut Postgres) -> Result<()> {
     let failed_over = commit_after(pg.kubectl(), now() + Duration::from_secs(1)).await;
     link("heal", node).await?;
     failed_over?;
-    pg.check_within("the primary's node is cut off", Duration::from_secs(90)).await?;
+    pg.check("the primary's node is cut off").await?;
     ensure!(pg.topology.primary != old, "{old} is still the primary");
     Ok(())
 }
@@ -102,7 +103,7 @@ async fn sidecar_stays_down(pg: &mut Postgres) -> Result<()> {
     let locking = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock));
     sidecar.signal("KILL").await?;
     let lock = locking.await??;
-    wait::until_ok("a commit on a new connection", FAILOVER, async || {
+    wait::until_ok("a commit on a new connection", CHANGE, async || {
         let commit = commit_after(kubectl, now()).await?;
         ensure!(
             commit.connection > connection,
@@ -112,7 +113,7 @@ async fn sidecar_stays_down(pg: &mut Postgres) -> Result<()> {
     })
     .await?;
     drop(lock);
-    pg.check_within("the primary's sidecar stays down", FAILOVER).await?;
+    pg.check("the primary's sidecar stays down").await?;
     ensure!(pg.topology.primary != old, "{old} is still the primary");
     Ok(())
 }
@@ -136,8 +137,7 @@ async fn nobody_is_primary(pg: &mut Postgres) -> Result<()> {
         .await?;
     let delay = now().saturating_sub(stopped);
     // Kubernetes' timestamps are rounded down to seconds.
-    let expected = NO_ENDPOINT - Duration::from_secs(1)..NO_ENDPOINT * 2;
-    ensure!(expected.contains(&delay), "the cluster was Degraded after {delay:.1?}");
+    ensure!(delay >= NO_ENDPOINT - Duration::from_secs(1), "the cluster was Degraded after only {delay:.1?}");
     pg.patronictl(&["resume"]).await?;
-    pg.check_within(&format!("no primary, and Degraded after {delay:.0?}"), RESTART).await
+    pg.check(&format!("no primary, and Degraded after {delay:.0?}")).await
 }

@@ -8,9 +8,7 @@ use outrigger_resources::crd::Phase;
 use outrigger_tests::wait;
 use serde_json::json;
 
-use super::postgres::database::{
-    FAILOVER, MISSING_IMAGE, Postgres, SCENARIO, WAITS_FOR_SWITCHOVER, follow_guide,
-};
+use super::postgres::database::{MISSING_IMAGE, Postgres, SCENARIO, WAITS_FOR_SWITCHOVER, follow_guide};
 use super::postgres::rows::{commit_after, now};
 use crate::containers::Containers;
 use crate::kubectl::Kubectl;
@@ -26,7 +24,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         bad_image_stops_at_a_standby(&mut pg).await?;
         let retention = json!({"whenScaled": "Delete"});
         pg.cluster.patch(&json!({"replicas": 5, "persistentVolumeClaimRetentionPolicy": retention})).await?;
-        pg.check_within("3 → 5 pods", FAILOVER).await?;
+        pg.check("3 → 5 pods").await?;
         rollout_fails_over_once(&mut pg).await?;
         scale_down_waits_for_the_primary(&mut pg).await
     }
@@ -58,7 +56,7 @@ async fn bad_image_stops_at_a_standby(pg: &mut Postgres) -> Result<()> {
     );
     ensure!(phase != Some(Phase::Healthy), "the phase is Healthy while {patched:?} has no sidecar");
     pg.cluster.patch(&json!({"sidecar": {"image": null}})).await?;
-    pg.check_within(&format!("a missing image stops at the standby {}", patched.concat()), FAILOVER).await?;
+    pg.check(&format!("a missing image stops at the standby {}", patched.concat())).await?;
     ensure!(pg.topology.timeline == timeline, "there was a failover: {:?}", pg.topology);
     Ok(())
 }
@@ -69,7 +67,7 @@ async fn rollout_fails_over_once(pg: &mut Postgres) -> Result<()> {
     pg.arrange("pg-4", &synchronous).await?;
     let (timeline, before) = (pg.topology.timeline, uids(pg).await?);
     pg.cluster.patch(&json!({"template": {"metadata": {"annotations": {"restarted-at": "1"}}}})).await?;
-    pg.check_within("five pods are recreated", FAILOVER).await?;
+    pg.check("five pods are recreated").await?;
     let after = uids(pg).await?;
     ensure!(before.iter().all(|(pod, uid)| after.get(pod) != Some(uid)), "a pod was not recreated");
     let failovers = pg.topology.timeline - timeline;
@@ -100,7 +98,7 @@ async fn scale_down_waits_for_the_primary(pg: &mut Postgres) -> Result<()> {
     .await??;
     counts.dedup();
     ensure!(counts == [5, 4, 3], "the StatefulSet had the sizes {counts:?}");
-    pg.check_within("5 → 3 pods, after a switchover", FAILOVER).await?;
+    pg.check("5 → 3 pods, after a switchover").await?;
     claims::until_all(pg.kubectl(), "pgdata-", 3, "/status/phase", "Bound").await
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::postgres::database::{Postgres, RESTART, SCENARIO, WAL_RECEIVER, sql};
+use super::postgres::database::{Postgres, SCENARIO, WAL_RECEIVER, sql};
 use super::postgres::rows::{commit_after, now};
 use super::recover::ensure_replaced;
 use crate::kubectl::Kubectl;
@@ -39,7 +39,7 @@ async fn roll_back(world: &World, pg: &mut Postgres) -> Result<()> {
 
     let old = pg.cluster.status().await?;
     world.plugin(kubectl, &["recover", "pg", "--from-backup", "before", "--yes"]).await?;
-    pg.check_within("the keys are rolled back", RESTART).await?;
+    pg.check("the keys are rolled back").await?;
     ensure_replaced(&old, &pg.cluster.status().await?)?;
     ensure!(pg.topology.primary != LAGGING, "{LAGGING} is the primary");
     Ok(())

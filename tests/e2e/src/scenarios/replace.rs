@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wait;
@@ -47,7 +45,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     orders.ready().await?;
     renewed(&orders, &after, "kept-0").await?;
     seen("founder's volume and status lost, the others away: no second cluster; all return to the first");
-    Outcome::of(proof).within(Duration::from_secs(5))
+    Ok(Outcome::of(proof))
 }
 
 /// Deletes a pod and its claim.

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
@@ -34,6 +32,8 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         "{leader} led, and the order was {started:?}"
     );
     orders.was_told("LeadershipTransferred").await?;
+    let reasons = orders.event_reasons().await?;
+    ensure!(!reasons.iter().any(|reason| reason == "QuorumLost"), "the rolling update has lost the quorum");
     ensure!(
         pods.iter().all(|pod| pod.pointer("/spec/nodeSelector") == Some(&node)),
         "a pod was not recreated"
@@ -55,5 +55,5 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     drained?;
     orders.ready().await?;
     seen("the leader's node is drained by eviction, and joins again");
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }

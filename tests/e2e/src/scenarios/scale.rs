@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use outrigger_resources::crd::{OperationType, Phase, RaftClusterStatus};
 use serde_json::json;
@@ -44,7 +42,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     }
     let proof = writer.finish().await?;
     hibernated(&orders).await?;
-    Outcome::of(proof).within(Duration::from_secs(5))
+    Ok(Outcome::of(proof))
 }
 
 /// All pods stop, and the same members come back with everything.

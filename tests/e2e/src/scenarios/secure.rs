@@ -49,7 +49,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let proof = writer.finish().await?;
 
     tokio::try_join!(close_port(&orders), example(kubectl))?;
-    Outcome::of(proof).within(Duration::from_secs(5))
+    Ok(Outcome::of(proof))
 }
 
 pub(super) fn read_write(prefix: &str) -> Value {

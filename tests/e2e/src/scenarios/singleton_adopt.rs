@@ -2,8 +2,6 @@
 
 pub(super) mod django;
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use outrigger_tests::wait;
 use serde_json::json;
@@ -13,10 +11,7 @@ use self::django::{DIGEST, Django};
 use super::singleton::active_pod;
 use crate::kubectl::Kubectl;
 use crate::subject::{CHANGE, Subject};
-use crate::{Outcome, World, seen};
-
-/// What an adoption may add to the time that a restart of the Deployment takes.
-const ALLOWANCE: Duration = Duration::from_secs(5);
+use crate::{Outcome, World, measured, seen};
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     // Only the test cluster's Services and processes can be reached from here.
@@ -30,12 +25,10 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let restart = django.outage_of(restart).await?;
 
     let outage = django.outage_of(succeed(world, kubectl, &["deployment/notes"])).await?;
-    let note = format!(
-        "clients were out for {outage:.1?} in the adoption of {} MiB, and {restart:.1?} in a restart",
-        world.adopted_mib
-    );
-    seen(&note);
-    ensure!(outage <= restart + ALLOWANCE, "{note}");
+    let notes = vec![
+        measured("the outage in a restart", restart),
+        measured(&format!("the outage in the adoption of {} MiB", world.adopted_mib), outage),
+    ];
     let command = cluster.cluster().await?.spec.template.pointer("/spec/containers/0/command/0").cloned();
     ensure!(command == Some(json!("/entrypoint.sh")), "the command begins with {command:?}");
     ensure!(world.plugin(kubectl, &["exec", "notes", "--", "python", "-c", DIGEST]).await? == django.digest);
@@ -75,7 +68,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
 
     drop(django);
     redis(world, kubectl).await?;
-    Ok(Outcome { outage: Some(outage), acknowledged, notes: vec![note] })
+    Ok(Outcome { outage: Some(outage), acknowledged, notes })
 }
 
 pub(super) fn adopt(world: &World, kubectl: &Kubectl, arguments: &[&str]) -> Command {

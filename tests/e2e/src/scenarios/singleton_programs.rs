@@ -14,6 +14,8 @@ use crate::{Outcome, World, seen};
 const IMAGE: &str = "localhost/outrigger-test/programs:1";
 /// Six TTLs.
 const OBSERVED_FOR: Duration = Duration::from_secs(30);
+/// The lease that a wrapper may take for an update of its sidecar. A failover that waits for its end cannot take less.
+const LONG_LEASE: Duration = Duration::from_secs(120);
 
 struct Program {
     name: &'static str,
@@ -66,7 +68,7 @@ async fn check(kubectl: &Kubectl, Program { name, command, process }: &Program) 
     for fault in [Fault::FreezeSidecar, Fault::DeletePod] {
         let began = Instant::now();
         gaps.push(format!("{fault:?} {:.1?}", fail_over(kubectl, &runs, fault).await?));
-        ensure!(began.elapsed() < Duration::from_secs(60), "{fault:?} has taken the long lease");
+        ensure!(began.elapsed() < LONG_LEASE, "{fault:?} has taken the long lease");
         active_pod(&cluster).await?;
     }
     runs.at_least(0).await?;

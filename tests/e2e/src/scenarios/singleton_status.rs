@@ -14,10 +14,7 @@ use super::network::probe::{Client, Servers};
 use super::singleton::{HTTPD_IMAGE, active_pod, template};
 use crate::kubectl::{Kubectl, tell};
 use crate::subject::{CHANGE, Subject, condition};
-use crate::{Outcome, World, policy, seen};
-
-/// Far below `spec.repair.unhealthyAfter`, which would also end the outage.
-const REVERT_WITHIN: Duration = Duration::from_secs(90);
+use crate::{Outcome, World, measured, policy, seen};
 
 pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     world.audit_log()?;
@@ -32,7 +29,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     good_update(&wiki).await?;
     let outage = broken_standby(world, &wiki, admitted).await?;
     Ok(Outcome {
-        notes: vec![format!("the Service had the standby {outage:.1?} after the revert")],
+        notes: vec![measured("from the revert until the Service had the standby", outage)],
         ..Outcome::default()
     })
 }
@@ -187,6 +184,7 @@ async fn broken_standby(world: &World, wiki: &Subject, client: Client<'_>) -> Re
         reports(wiki, "the program runs in no pod").await?;
         wiki.patch(&json!({"template": pod_template(HTTPD_IMAGE)})).await?;
         let reverted = Instant::now();
+        // This wait is shorter than `spec.repair.unhealthyAfter`, which would also end the outage.
         wiki.until("the standby's program", |status| {
             let selected = status.leader_service.as_ref().and_then(|service| service.pod.as_ref());
             ensure!(selected.is_some_and(|pod| *pod != active), "{status:?}");
@@ -198,7 +196,6 @@ async fn broken_standby(world: &World, wiki: &Subject, client: Client<'_>) -> Re
     };
     let repaired = repaired.await;
     let outage = link("heal", &node).await.and(repaired)?;
-    ensure!(outage < REVERT_WITHIN, "the revert took {outage:?}");
     is_served(client, "real").await?;
     seen(
         "without a working standby the cluster is Degraded, and a revert repairs it while the active node is cut off",

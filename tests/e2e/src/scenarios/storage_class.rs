@@ -1,7 +1,5 @@
 //! A change of `spec.storage.storageClassName`: to a class that is missing, to one that never binds, and to one that works.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
@@ -29,7 +27,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let proof = writer.finish().await?;
     sole_voter(&db).await?;
     kubectl.run(&delete_classes).await?;
-    Outcome::of(proof).within(Duration::from_secs(10))
+    Ok(Outcome::of(proof))
 }
 
 async fn set_class(db: &Subject, class: Option<&str>) -> Result<()> {

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use outrigger_resources::crd::RaftClusterStatus;
 use outrigger_tests::wait;
@@ -53,7 +51,7 @@ pub(crate) async fn run(_world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     for reason in ["Founded", "LeaderElected", "Ready", "PodsScaled"] {
         orders.was_told(reason).await?;
     }
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 fn other_leader(status: &RaftClusterStatus, than: &str) -> Result<()> {

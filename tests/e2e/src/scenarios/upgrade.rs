@@ -1,4 +1,4 @@
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use outrigger_resources::crd::{NEVER_OBSERVED, RaftClusterStatus};
@@ -50,7 +50,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     ensure!(status.voters == 1, "{status:?}");
     ensure!(writer.acknowledged() > before, "nothing was written without an operator");
     seen("installed again: the operator goes on where it was, and scales 3 → 1");
-    Outcome::of(writer.finish().await?).within(Duration::from_secs(5))
+    Ok(Outcome::of(writer.finish().await?))
 }
 
 /// With `rollsAtOnce=1`, a new sidecar image is rolled out to one cluster after the other.

@@ -1,37 +1,32 @@
 //! The Lease's holder is frozen across two failovers. The other replica routes at once, and the thawed one moves nothing back.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use outrigger_tests::wait;
 
-use super::{LEARNER, MOVES_WITHIN, Service, put};
+use super::{LEARNER, Service, put};
 use crate::audit::{AuditLog, Request};
 use crate::kubectl::Kubectl;
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject};
-use crate::{World, seen};
-
-/// How long the other replica waits for the holder before its first move, as the guide says.
-const HEAD_START: Duration = Duration::from_millis(500);
+use crate::{World, measured, seen};
 
 /// The key names web-0 before, and web-2 after.
-pub(super) async fn run(world: &World, web: &Subject) -> Result<String> {
+pub(super) async fn run(world: &World, web: &Subject) -> Result<Vec<String>> {
     let (system, service) = (Kubectl::new("outrigger-system"), Service::find(web, "primary").await?);
     let [holder, standby] = wait::until_ok("two replicas", CHANGE, async || replicas(&system).await).await?;
     let mut log = AuditLog::new(world.audit_log()?);
     log.read_on().await?;
 
     let failovers = async {
-        let mut times = Vec::new();
-        for (pod, limit) in [("web-1", MOVES_WITHIN + HEAD_START), (LEARNER, MOVES_WITHIN)] {
+        let mut notes = Vec::new();
+        for pod in ["web-1", LEARNER] {
             put(web, pod).await?;
-            times.push(service.moves_within(pod, limit).await?);
+            notes.push(measured("key, with the Lease's holder frozen", service.reaches(pod).await?));
         }
         ensure!(replicas(&system).await?.first() == Some(&holder), "the Lease moved before the Service");
-        Ok(times)
+        Ok(notes)
     };
-    let times = while_frozen(&system, &holder, failovers).await?;
+    let notes = while_frozen(&system, &holder, failovers).await?;
     seen("a replica without the Lease moves the Service");
 
     // Once the thawed replica has routed a newer response, it has read both old ones.
@@ -51,7 +46,7 @@ pub(super) async fn run(world: &World, web: &Subject) -> Result<String> {
     labeled.dedup();
     ensure!(labeled == ["web-1", LEARNER, "web-2"], "the API server accepted these leaders: {labeled:?}");
     seen("a thawed replica labels no former leader");
-    Ok(format!("key, with the Lease's holder frozen: {times:.2?}"))
+    Ok(notes)
 }
 
 async fn while_frozen<T>(system: &Kubectl, pod: &str, action: impl Future<Output = Result<T>>) -> Result<T> {

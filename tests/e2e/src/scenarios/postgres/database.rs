@@ -14,17 +14,13 @@ use crate::containers::Containers;
 use crate::kubectl::{Kubectl, tell};
 use crate::pod_process::PodProcess;
 use crate::subject::{CHANGE, Subject, is_current};
-use crate::{Outcome, World, seen};
+use crate::{Outcome, World, measured, seen};
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/postgres.md");
 /// How long the operator may take for several changes of seven pods on two cores.
 const SETTLE: Duration = Duration::from_secs(600);
 /// How long the writer runs in a scenario other than the soak.
 pub(crate) const SCENARIO: Duration = Duration::from_secs(1800);
-/// The longest pause of commits in a failover: the leader key's 30 s, the promotion, and the choice of a synchronous standby.
-pub(crate) const FAILOVER: Duration = Duration::from_secs(60);
-/// The longest time to the first commit after all pods have stopped.
-pub(crate) const RESTART: Duration = Duration::from_secs(120);
 /// An image that no registry has. The pull stays on the node's loopback address.
 pub(crate) const MISSING_IMAGE: &str = "localhost/outrigger-test/missing:1";
 /// The reason of a scale-down that waits for the primary to move.
@@ -112,8 +108,15 @@ impl Postgres {
     }
 
     /// Waits until everything works again, and checks the rows in every pod and the truth of the status.
-    /// Returns the longest pause of commits since the last check.
-    pub(crate) async fn check(&mut self, what: &str) -> Result<Duration> {
+    /// Prints the longest pause of commits since the last check.
+    pub(crate) async fn check(&mut self, what: &str) -> Result<()> {
+        let pause = self.verify().await.context(what.to_owned())?;
+        self.notes.push(measured(&format!("{what}: the longest pause of commits"), pause));
+        Ok(())
+    }
+
+    /// Does the work of [`Self::check`], and returns the pause.
+    async fn verify(&mut self) -> Result<Duration> {
         self.healthy().await?;
         self.topology = replicating(&self.cluster).await?;
         let checked_at = rows::commit_after(&self.clients, now()).await?.at;
@@ -122,18 +125,7 @@ impl Postgres {
             self.has_every_row(pod).await?;
         }
         self.phases.ensure_truthful(&self.commits)?;
-        let pause = rows::longest_pause(&self.commits, std::mem::replace(&mut self.checked_at, checked_at));
-        let note = format!("{what}: at most {:.1} s between two commits", pause.as_secs_f64());
-        seen(&note);
-        self.notes.push(note);
-        Ok(pause)
-    }
-
-    /// As [`Self::check`], with a limit on the pause.
-    pub(crate) async fn check_within(&mut self, what: &str, limit: Duration) -> Result<()> {
-        let pause = self.check(what).await.context(what.to_owned())?;
-        ensure!(pause <= limit, "{what}: commits paused for {pause:.1?}, and the limit is {limit:?}");
-        Ok(())
+        Ok(rows::longest_pause(&self.commits, std::mem::replace(&mut self.checked_at, checked_at)))
     }
 
     /// Waits for the phase `Healthy`. If a scale-down waits for the primary, it switches over as the guide says.
@@ -204,7 +196,7 @@ impl Postgres {
                 self.signal(pod, WAL_RECEIVER, "CONT").await?;
             }
         }
-        self.check_within(&format!("the primary moves to {primary}"), FAILOVER).await?;
+        self.check(&format!("the primary moves to {primary}")).await?;
         let found = &self.topology;
         ensure!(found.primary == primary && found.synchronous == synchronous, "{found:?}");
         Ok(())

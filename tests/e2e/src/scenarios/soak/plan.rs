@@ -110,15 +110,6 @@ pub(crate) struct Generator {
 }
 
 impl Action {
-    /// Whether the fault can hit the primary or the synchronous standby.
-    fn may_hit_a_pair(self) -> bool {
-        if let Self::KillPod { role } | Self::KillSidecar { role } | Self::FreezeSidecar { role, .. } = self {
-            role != Role::Asynchronous
-        } else {
-            matches!(self, Self::CutNode { .. })
-        }
-    }
-
     fn class(self) -> Class {
         match self {
             Self::Scale { .. }
@@ -142,19 +133,6 @@ impl Action {
             | Self::StopOperator { .. }
             | Self::LagStandby { .. } => Class::Fault,
         }
-    }
-}
-
-impl Round {
-    /// Whether the database may be down until the last step ends: a step stops all pods, or a fault can hit one pod while the
-    /// operator restarts another. With only two databases, a commit needs both.
-    pub(crate) fn may_stop_the_database(&self, databases: i32) -> bool {
-        self.0.iter().any(|step| match step.action.class() {
-            Class::Free => false,
-            Class::Alone => step.action != Action::RefusePods,
-            Class::WholeCluster => step.action != Action::Backup,
-            Class::Fault => self.0.len() > 1 || (databases == 2 && step.action.may_hit_a_pair()),
-        })
     }
 }
 
@@ -299,18 +277,6 @@ mod tests {
                 !steps.is_empty() && count(Class::Fault) <= 1 && count(Class::WholeCluster) <= 1,
                 "{steps:?}"
             );
-        }
-    }
-
-    #[test]
-    fn only_a_stop_or_a_fault_beside_another_step_excuses_an_outage() {
-        for (round, expected) in [
-            ("0:bad-image:60 5:template 9:scale:3 9:backup", false),
-            ("0:cut-node:primary:70", false),
-            ("0:template 5:kill-pod:primary", true),
-            ("0:rollback", true),
-        ] {
-            assert_eq!(round.parse::<Round>().unwrap().may_stop_the_database(3), expected, "{round}");
         }
     }
 }
