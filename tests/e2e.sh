@@ -51,14 +51,15 @@ step "building the binaries"
 bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
 arguments=(--plugin "$bin/kubectl-outrigger")
 chosen=$(target/debug/outrigger-e2e --list "$@")
-runs() { grep -q "^$1 " <<<"$chosen"; }
+# runs PATTERN...: whether a chosen scenario has one of these names.
+runs() { grep -qE "^($(tr ' ' '|' <<<"$*")) " <<<"$chosen"; }
 if [[ -z $context ]]; then bash tests/deps.sh cluster; else bash tests/deps.sh images; fi
 if runs monitoring; then bash tests/deps.sh prometheus; fi
 step "building the images"
 TAG=$version OUT=target/images bash tests/images.sh "$bin"
 released=()
 if runs from-release || runs singleton-upgrade; then
-  for commit in ${RELEASES:-7a70a7ce}; do
+  for commit in ${RELEASES:-1869c9be}; do
     release=$(bash tests/releases/build.sh "$commit")
     TAG=released-$commit OUT=target/images/released-$commit bash tests/images.sh "$release/bin"
     released+=("target/images/released-$commit"/*.tar)
@@ -80,7 +81,6 @@ run=()
 if [[ -n $context ]]; then
   export KUBECONFIG=$kubeconfig
 else
-  bash tests/etcd/build.sh >/dev/null
   bash tests/cluster/build.sh
   if runs velero; then
     velero=$(bash tests/cluster/build.sh where velero)
@@ -93,12 +93,18 @@ else
   PATH=$cache/cluster/bin:$PATH
   step "loading the images"
   bash tests/e2e/image.sh "$cache/etcd-3.7.3/etcdctl" "$cache/etcdctl-image/etcdctl.tar"
-  # The store of backups, as localhost/outrigger-test/versitygw:1.
-  bash tests/e2e/image.sh "$(bash tests/cluster/build.sh where s3)/versitygw" "$cache/s3-image/versitygw.tar"
-  # The same sidecar under another name, for a roll.
   rm -f target/images/outrigger-roll.tar
-  buildah --storage-driver vfs push --quiet "outrigger:$version" "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
-  tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" "$cache/s3-image/versitygw.tar" >/dev/null
+  if runs crashes in-place learners-volumes postgres roll singleton soak; then
+    # The same sidecar under another name, for a roll.
+    buildah --storage-driver vfs push --quiet "outrigger:$version" "oci-archive:$PWD/target/images/outrigger-roll.tar:docker.io/library/outrigger:roll" >/dev/null
+  fi
+  tests/cluster/load-image target/images/*.tar "${released[@]}" "$cache/etcdctl-image/etcdctl.tar" >/dev/null
+  # The scenarios that call store::start.
+  if runs backup chart credentials histories network point-in-time recover-status-lost restore rollback secure singleton-files soak velero versions; then
+    s3=$(bash tests/cluster/build.sh where s3)
+    bash tests/e2e/image.sh "$s3/versitygw" "$cache/s3-image/versitygw.tar"
+    tests/cluster/load-image "$cache/s3-image/versitygw.tar" >/dev/null
+  fi
   if runs versions; then
     scheduler=$(bash tests/e2e/scheduler-image.sh)
     tests/cluster/load-image "$scheduler" >/dev/null
