@@ -168,14 +168,17 @@ ci-e2e:
 ci-integration-all:
 	@$(MAKE) test-integration PROFILE=dev
 
-# All scenarios together would take more than the hour that a stage may take.
-E2E_SHARDS := e2e-1 e2e-2 e2e-3 e2e-4 e2e-5
-$(E2E_SHARDS): e2e-%: deps
-	@bash tests/e2e.sh --shard $*/$(words $(E2E_SHARDS))
+# .ci/full records each planted bug by itself.
+mutants/%:
+	@$(MAKE) mutants ONLY=$*
 
-STAGES ?= build ci-integration-all test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm $(E2E_SHARDS) soak scale compat mutants msrv rustdoc
-ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some)
-	@PROFILE=release bash .ci/stages --keep-going $(STAGES)
+.PHONY: ci-status
+STAGES ?= build ci-integration-all ci-sim ci-chaos test-dist test-docker test-arm64 test-upgrades test-packages test-stores test-cluster test-memory test-vm e2e soak scale compat mutants msrv rustdoc
+ci-status: ## List which stages and scenarios of ci-full have passed on this commit, and fail if one is missing
+	@bash .ci/full status $(STAGES)
+
+ci-full: ## Run the long suites on the shipped binaries, as root (STAGES="e2e compat" for some; RESUME=1 for those that ci-status misses)
+	@bash .ci/full run $(STAGES)
 
 chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDATE=1 writes the golden files anew; needs Go)
 	@bash tests/deps.sh prometheus

@@ -50,6 +50,8 @@ fi
 step "building the binaries"
 bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
 arguments=(--plugin "$bin/kubectl-outrigger")
+# Only .ci/full sets this variable.
+if [[ -n ${OUTRIGGER_TEST_RECORD_STATE:-} ]]; then arguments+=(--record); fi
 chosen=$(target/debug/outrigger-e2e --list "$@")
 # runs PATTERN...: whether a chosen scenario has one of these names.
 runs() { grep -qE "^($(tr ' ' '|' <<<"$*")) " <<<"$chosen"; }

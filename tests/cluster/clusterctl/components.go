@@ -80,8 +80,9 @@ func (c cluster) apiServer() component {
 		"--service-account-signing-key-file=" + c.key("service-accounts"),
 		"--audit-policy-file=" + policy,
 		"--audit-log-path=" + c.path(logsDir, "audit.log"),
-		"--audit-log-maxsize=200",
-		"--audit-log-maxbackup=2",
+		// The scenarios read the log by offset, so it must not be rotated during a run of all of them.
+		"--audit-log-maxsize=4000",
+		"--audit-log-maxbackup=1",
 	}}}
 }
 

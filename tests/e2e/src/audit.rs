@@ -37,7 +37,7 @@ impl Request {
     }
 
     /// Whether the operator lacked a permission; a refusal by a quota or a policy has the same code.
-    pub(crate) fn was_denied(&self) -> bool {
+    fn was_denied(&self) -> bool {
         self.code == 403 && self.message.contains("cannot ") && !self.is_outdated
     }
 }
@@ -89,6 +89,17 @@ impl AuditLog {
         }
         ensure!(!self.requests.is_empty(), "{} has no request of the operator's", path.display());
         Ok(self.requests.get(known..).unwrap_or_default())
+    }
+
+    /// Reads on, and checks that the operator had the permission for each request after the first `known`.
+    ///
+    /// # Errors
+    /// As [`Self::read_on`], and when a request was denied.
+    pub(crate) async fn ensure_permitted(&mut self, known: usize) -> Result<()> {
+        self.read_on().await?;
+        let denied: Vec<&Request> = self.requests.iter().skip(known).filter(|one| one.was_denied()).collect();
+        ensure!(denied.is_empty(), "the operator was denied what it needs: {denied:?}");
+        Ok(())
     }
 
     /// Waits until the operator has written nothing for `calm`.
@@ -173,6 +184,21 @@ mod tests {
         file.write_all(end.as_bytes())?;
         ensure!(log.read_on().await?.len() == 1, "it is whole");
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_denial_counts_for_each_scenario_that_began_before_it_was_read() -> Result<()> {
+        let mut file = tempfile::NamedTempFile::new()?;
+        let mut denied: Value = serde_json::from_str(&event("update", "denied"))?;
+        denied["responseStatus"] = serde_json::json!({"code": 403, "message": "it cannot update"});
+        file.write_all(event("update", "permitted").as_bytes())?;
+        let mut log = AuditLog::new(file.path());
+        log.ensure_permitted(0).await?;
+        writeln!(file, "{denied}")?;
+        for known in [0, 1] {
+            ensure!(log.ensure_permitted(known).await.is_err(), "it is missed after {known} requests");
+        }
+        log.ensure_permitted(2).await
     }
 
     #[tokio::test(start_paused = true)]

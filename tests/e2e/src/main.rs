@@ -31,7 +31,6 @@ use clap::Parser;
 
 use crate::kubectl::{Kubectl, tell};
 use crate::scenarios::{Scenario, SoakOptions};
-use crate::schedule::Shard;
 
 /// Runs the scenarios on the cluster that tests/e2e.sh has prepared.
 #[derive(Parser, Debug)]
@@ -44,9 +43,9 @@ struct Args {
     /// How many scenarios may run at once. Those that would disturb others always run alone.
     #[arg(long, default_value = "3", value_name = "COUNT")]
     jobs: NonZeroUsize,
-    /// Divide the scenarios into N parts that take about equally long, and run part I, counted from 1.
-    #[arg(long, default_value = "1/1", value_name = "I/N", value_parser = Shard::parse)]
-    shard: Shard,
+    /// Give each result to `.ci/full` as soon as it is known. tests/e2e.sh sets this under `make ci-full`.
+    #[arg(long)]
+    record: bool,
     /// The API server's audit log, where its requests can be counted.
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
@@ -189,10 +188,8 @@ fn run() -> Result<bool> {
         soak,
     };
     all.retain(|one| args.scenarios.is_empty() || args.scenarios.iter().any(|name| name == one.name));
-    let chosen = args.shard.select(&all);
-    ensure!(!chosen.is_empty(), "this shard has no scenario: use fewer shards");
     if args.list {
-        for scenario in chosen {
+        for scenario in all {
             println!("{:<17} {}", scenario.name, scenario.about);
         }
         return Ok(true);
@@ -201,7 +198,7 @@ fn run() -> Result<bool> {
         outrigger_tests::isolation::is_active(),
         "the scenarios do not use your current kube context: run tests/e2e.sh, with --context NAME for another cluster"
     );
-    let finished = runner::run_all(chosen, &world, args.jobs)?;
+    let finished = runner::run_all(all, &world, args.jobs, args.record)?;
     println!("\n{:<17} {:>8} {:>10} {:>20}", "scenario", "seconds", "writes", "longest without one");
     for one in &finished {
         if let Ok(outcome) = &one.result {

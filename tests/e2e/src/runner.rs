@@ -5,13 +5,16 @@
 use std::num::NonZeroUsize;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
+use tokio::sync::Mutex;
 
+use crate::audit::AuditLog;
 use crate::kubectl::Kubectl;
 use crate::scenarios::Scenario;
 use crate::{Outcome, World, schedule, seen};
@@ -28,7 +31,7 @@ pub(crate) struct Finished<'a> {
     pub(crate) result: Result<Outcome>,
 }
 
-/// Runs all of `chosen`, and returns them in the order in which they ended.
+/// Runs all of `chosen`, and returns them in the order in which they ended. With `is_recorded`, each result also goes to [`record`].
 ///
 /// # Errors
 /// A thread cannot be started.
@@ -36,11 +39,14 @@ pub(crate) fn run_all<'a>(
     chosen: Vec<&'a Scenario>,
     world: &World,
     jobs: NonZeroUsize,
+    is_recorded: bool,
 ) -> Result<Vec<Finished<'a>>> {
     let mut waiting = schedule::order(chosen).into_iter().peekable();
     let (mut running, mut finished) = (Vec::new(), Vec::new());
     let (sender, receiver) = mpsc::channel::<thread::Result<Finished<'a>>>();
     let all_started = &AtomicBool::new(false);
+    let audit = world.audit_log.as_deref().map(|path| Mutex::new(AuditLog::new(path)));
+    let audit = audit.as_ref();
     thread::scope(|scope| {
         loop {
             while let Some(scenario) = waiting.next_if(|next| schedule::may_start(next, &running, jobs)) {
@@ -49,7 +55,7 @@ pub(crate) fn run_all<'a>(
                 let sender = sender.clone();
                 let builder = thread::Builder::new().name(scenario.name.to_owned()).stack_size(STACK_BYTES);
                 // Printing panics once stdout is closed, and the loop must not wait for that thread forever.
-                let run = AssertUnwindSafe(move || run_one(scenario, world, all_started));
+                let run = AssertUnwindSafe(move || run_one(scenario, world, audit, all_started));
                 builder.spawn_scoped(scope, move || sender.send(catch_unwind(run)).ok())?;
             }
             if running.is_empty() {
@@ -57,14 +63,34 @@ pub(crate) fn run_all<'a>(
             }
             let ended: Finished<'a> = receiver.recv()?.unwrap_or_else(|panic| resume_unwind(panic));
             running.retain(|scenario| scenario.name != ended.scenario.name);
+            if is_recorded && let Err(error) = record(&ended) {
+                println!("the result of {} is not recorded: {error:#}", ended.scenario.name);
+            }
             finished.push(ended);
         }
     })?;
     Ok(finished)
 }
 
+/// Adds a result to the record of `make ci-full`.
+fn record(ended: &Finished<'_>) -> Result<()> {
+    let (name, seconds) = (format!("e2e/{}", ended.scenario.name), ended.took.as_secs().to_string());
+    let result = if ended.result.is_ok() { "passed" } else { "failed" };
+    let status =
+        Command::new("bash").args([".ci/full", "record", name.as_str(), result, &seconds]).status()?;
+    ensure!(status.success(), ".ci/full has ended with {status}");
+    Ok(())
+}
+
 /// Runs a scenario in its own namespace. After a failure the namespace is kept, unless other scenarios have yet to start.
-fn run_one<'a>(scenario: &'a Scenario, world: &World, all_started: &AtomicBool) -> Finished<'a> {
+///
+/// The scenario also fails if the operator lacked a permission meanwhile, so that its pass depends on no later scenario.
+fn run_one<'a>(
+    scenario: &'a Scenario,
+    world: &World,
+    audit: Option<&Mutex<AuditLog>>,
+    all_started: &AtomicBool,
+) -> Finished<'a> {
     seen(&format!("=== {}", scenario.about));
     if let Some(reason) = scenario.isolation.reason() {
         seen(&format!("runs alone: it {reason}"));
@@ -72,8 +98,15 @@ fn run_one<'a>(scenario: &'a Scenario, world: &World, all_started: &AtomicBool) 
     let kubectl = Kubectl::new(&format!("e2e-{}", scenario.name));
     let began = Instant::now();
     let result = in_own_runtime(scenario.name, scenario.timeout(world), async {
+        let known = if let Some(log) = audit { log.lock().await.requests().len() } else { 0 };
         kubectl.reset_namespace().await?;
-        let outcome = (scenario.run)(world, &kubectl).await?;
+        let outcome = (scenario.run)(world, &kubectl).await;
+        let permitted = match audit {
+            Some(log) => log.lock().await.ensure_permitted(known).await,
+            None => Ok(()),
+        };
+        let outcome = outcome?;
+        permitted?;
         delete_namespaces(&kubectl, "--wait=false").await?;
         Ok(outcome)
     });

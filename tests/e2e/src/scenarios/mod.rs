@@ -74,7 +74,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use outrigger_tests::wait;
 
-use self::Isolation::{Alone, EveryShard, Shared};
+use self::Isolation::{Alone, Shared};
 pub(crate) use self::soak::SoakOptions;
 use crate::kubectl::Kubectl;
 use crate::subject::CHANGE;
@@ -92,8 +92,6 @@ pub(crate) enum Isolation {
     Shared,
     /// No other scenario runs beside it.
     Alone(&'static str),
-    /// As `Alone`, and in every shard, because it checks what the scenarios before it have caused.
-    EveryShard(&'static str),
 }
 
 impl Isolation {
@@ -101,14 +99,14 @@ impl Isolation {
     pub(crate) const fn reason(self) -> Option<&'static str> {
         match self {
             Self::Shared => None,
-            Self::Alone(reason) | Self::EveryShard(reason) => Some(reason),
+            Self::Alone(reason) => Some(reason),
         }
     }
 }
 
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
-    /// Roughly how long it takes on two cores. This balances the shards and sets the timeout.
+    /// Roughly how long it takes on two cores. This orders the shared scenarios and sets the timeout.
     pub(crate) seconds: u64,
     /// How much longer the command line's options make it.
     extra_time: fn(&World) -> Duration,
@@ -162,6 +160,7 @@ pub(crate) const ON_REQUEST: &[Scenario] = &[
     },
 ];
 
+/// `.ci/full` reads the names from the text of this table, so that it lists them without a build.
 pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         story,
@@ -601,8 +600,8 @@ pub(crate) const ALL: &[Scenario] = &[
         rest,
         "rest",
         75,
-        EveryShard("checks the operator's requests of all scenarios before it"),
-        "at rest nothing is written, and the operator was never denied anything"
+        Alone("checks that the operator writes nothing"),
+        "at rest nothing is written, and a deleted cluster leaves the metrics"
     ),
     Scenario {
         extra_time: |world| Duration::from_secs(world.many.saturating_sub(500) as u64),
@@ -628,4 +627,21 @@ async fn end_operators(system: &Kubectl) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn ci_status_lists_every_scenario() {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/full");
+        let status = Command::new("bash").args([script, "status", "e2e"]).output().unwrap();
+        let text = String::from_utf8(status.stdout).unwrap();
+        let listed: Vec<&str> =
+            text.lines().filter_map(|line| line.strip_prefix("e2e/")?.split(' ').next()).collect();
+        assert_eq!(listed, ALL.iter().map(|scenario| scenario.name).collect::<Vec<_>>());
+    }
 }

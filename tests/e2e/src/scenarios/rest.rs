@@ -40,16 +40,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     let writes: Vec<&Request> = requests.iter().filter(|request| request.is_write()).collect();
     ensure!(writes.is_empty(), "it wrote while nothing changed: {writes:?}");
     seen(&format!("{} requests in {} s at rest, and none of them writes", requests.len(), WATCHED.as_secs()));
-    let all = log.requests();
-    ensure!(all.iter().any(Request::is_write), "the audit log has no write by the operator");
-    let denied: Vec<&Request> = all.iter().filter(|request| request.was_denied()).collect();
-    ensure!(denied.is_empty(), "it was denied what it needs: {denied:?}");
-    seen(&format!("{} requests in all, and none was denied", all.len()));
+    ensure!(log.requests().iter().any(Request::is_write), "the audit log has no write by the operator");
     forgotten(kubectl).await?;
-    Ok(Outcome {
-        notes: vec![format!("{} requests of the operator, none denied", all.len())],
-        ..Outcome::default()
-    })
+    Ok(Outcome::default())
 }
 
 /// Checks that a deleted cluster leaves the metrics, because an alert on it would never end.
