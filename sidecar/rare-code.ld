@@ -13,6 +13,7 @@ SECTIONS {
     *(.text.*outrigger_migrate*)
     *(.text.*outrigger_files*)
     *(.text.*outrigger_capture*)
+    *(.text.*outrigger_mirror*)
     *(.text.*outrigger_gate*)
     *(.text.*outrigger_replicator*)
     *(.text.*outrigger_seccomp*)

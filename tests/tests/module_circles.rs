@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 /// A `testing` folder is skipped as part of its crate, because the tests of every module use it. It is listed on its own.
-const FOLDERS: [&str; 27] = [
+const FOLDERS: [&str; 28] = [
     "operator/controller/src",
     "operator/kube/src",
     "operator/local/src",
@@ -17,11 +17,11 @@ const FOLDERS: [&str; 27] = [
     "operator/plugin/src",
     "operator/resources/src",
     "sidecar/backup/engine/src",
-    "sidecar/etcd-file/src",
     "sidecar/backup/store/src",
     "sidecar/cli/src",
     "sidecar/connect/src",
     "sidecar/core/src",
+    "sidecar/etcd-file/src",
     "sidecar/migrate/src",
     "sidecar/proto/src",
     "sidecar/server/src",
@@ -29,6 +29,7 @@ const FOLDERS: [&str; 27] = [
     "sidecar/singleton/capture/src",
     "sidecar/singleton/files/src",
     "sidecar/singleton/gate/src",
+    "sidecar/singleton/mirror/src",
     "sidecar/singleton/replicator/src",
     "sidecar/singleton/seccomp/src",
     "sidecar/singleton/transfer/src",
