@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the one build that all tests share, and prints the directory of the binaries under test. Arguments go to cargo.
+# Runs the one build that all tests share, and prints the directory of the binaries under test.
+# Arguments go to cargo. With --bin=NAME, only the named programs of the test build are compiled.
 #
-# Cargo rebuilds a dependency for each set of features. Selecting the workspace and a test target always gives the same set, which
+# Cargo rebuilds a dependency for each set of features. Selecting the workspace with its dev-dependencies always gives the same set, which
 # includes the test hooks (tests/Cargo.toml). With PROFILE=release the shipped binaries are built too, and they are the ones under test.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,5 +18,8 @@ release)
   exit 2
   ;;
 esac
-${CARGO:-cargo} build --locked --workspace --bins --test smoke "$@" >&2
+programs=--bins
+if [[ " $* " == *" --bin="* ]]; then programs=; fi
+# Like a test target, --examples turns on the features of the dev-dependencies. The workspace has no such target, so it compiles nothing.
+${CARGO:-cargo} build --locked --workspace ${programs:+"$programs"} --examples "$@" >&2
 realpath "$bin"

@@ -13,18 +13,17 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// A checkout in which the demo builds nothing, and fails when it starts its own cluster.
+/// A checkout in which the demo builds nothing.
 fn checkout() -> Result<TempDir> {
     let checkout = tempfile::tempdir()?;
     let (tests, bin) = (checkout.path().join("tests"), checkout.path().join("bin"));
     fs::create_dir(&tests)?;
-    for script in ["demo.sh", "isolate.sh"] {
+    for script in ["demo.py", "demo.sh", "isolate.sh"] {
         fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(script), tests.join(script))?;
     }
     fs::write(tests.join("build.sh"), "echo bin\n")?;
     fs::create_dir(&bin)?;
     symlink(fs::canonicalize(binaries::outrigger()?)?, bin.join("outrigger"))?;
-    symlink("/bin/false", bin.join("outrigger-local"))?;
     Ok(checkout)
 }
 
@@ -58,21 +57,12 @@ async fn the_demo_refuses_to_start_on_the_addresses_of_a_running_demo() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_demo_keeps_the_default_data_directory_of_its_manifest() -> Result<()> {
-    let checkout = checkout()?;
-    let data = checkout.path().join(Layout::default_root("orders"));
-    let cluster = Cluster::start(&binaries::outrigger()?, &data, 1).await?;
-    let stderr = run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await?;
-    // It got as far as starting its own cluster, so it has cleared its data directory.
-    ensure!(stderr.contains("the runner ended"), "{stderr}");
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_keeps_the_data_of_a_demo_on_other_addresses() -> Result<()> {
     let checkout = checkout()?;
     let data = checkout.path().join(".outrigger/demo");
     let cluster = Cluster::start(&binaries::outrigger()?, &data, 1).await?;
     let _lock = Layout::create(&data)?.lock("orders")?;
-    run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await.map(drop)
+    let stderr = run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await?;
+    ensure!(stderr.contains("a running cluster uses"), "{stderr}");
+    Ok(())
 }
