@@ -11,9 +11,9 @@ CACHE := $(or $(OUTRIGGER_CACHE),$(CURDIR)/.cache)
 # rustc allocates with jemalloc, and is about 15% faster when it uses huge pages and keeps freed memory.
 export MALLOC_CONF ?= thp:always,narenas:1,dirty_decay_ms:-1,muzzy_decay_ms:-1
 
-.PHONY: help deps build next-level test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
-.PHONY: advisories test-arm64 deploy dist test-dist test-docker test-build test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e ci-history ci-upgrade
-.PHONY: rustdoc ci-alone ci-integration ci-integration-all ci-release
+.PHONY: help deps build test chart scale demo sim sim-long mutants chaos compat fuzz bench verify fix generate etcd e2e soak images cluster-parts cluster-up cluster-down cluster-status
+.PHONY: advisories test-arm64 deploy dist test-dist test-docker test-integration test-upgrades test-packages test-stores test-cluster test-memory test-vm msrv lint ci-full ci-tools ci-sim ci-chaos ci-e2e
+.PHONY: rustdoc ci-crashes ci-files ci-integration-all
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  make %-17s %s\n", $$1, $$2}'
@@ -68,8 +68,9 @@ cluster-status: ## Its nodes, the health of its components, where the logs are
 	@bash tests/cluster/clusterctl.sh status
 
 # Runs one test target of tests/ against the binaries that PROFILE selects: three tests at a time (tests/src/turn.rs).
+# The arguments are the target, its filters, and the programs to build if it does not need all.
 define test-processes
-bin=$$(CARGO='$(CARGO)' bash tests/build.sh --test $(1)); \
+bin=$$(CARGO='$(CARGO)' bash tests/build.sh --test $(1) $(3:%=--bin=%)); \
 OUTRIGGER_BIN=$$bin/outrigger OUTRIGGER_LOCAL_BIN=$$bin/outrigger-local OUTRIGGER_CACHE=$(CACHE) RUST_TEST_THREADS=3 \
   $(CARGO) test --locked --workspace --test $(1) -- $(strip $(2) $(FILTER))
 endef
@@ -77,19 +78,20 @@ endef
 # Runs one part of the state machine libraries' conformance suite.
 test-libraries = CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) FILTER='$(FILTER)' bash tests/conformance/run.sh $(1)
 
-test-build next-level: deps
-	@CARGO='$(CARGO)' PROFILE=dev bash tests/build.sh --tests --exclude outrigger-core >/dev/null
-
 test: deps ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name, TARGET=server or smoke)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py $(addprefix --target=,$(call explicit,TARGET)) $(FILTER)
 
+# Unoptimized, the core is too slow for the load tests: deleting 200,000 keys would exceed the request timeout.
+test-integration: override CARGO += --config=profile.dev.package.outrigger-core.opt-level=1
 test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
 	@bash tests/deps.sh integration
 	@$(call test-processes,processes)
 	@$(call test-libraries,libraries)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py --tools $(FILTER)
 
-test-upgrades: deps ci-release ## Build the previous release from git, upgrade a cluster from it under load, and roll it back (needs Go)
+PREVIOUS_RELEASE := 1869c9be
+test-upgrades: deps ## Build the previous release from git, upgrade a cluster from it under load, and roll it back (needs Go)
+	@bash tests/releases/build.sh $(PREVIOUS_RELEASE) outrigger
 	@$(call test-processes,upgrades)
 	@$(call test-libraries,release)
 
@@ -132,38 +134,26 @@ msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (need
 	  -p outrigger-sidecar -p outrigger-operator -p outrigger-local -p outrigger-client
 
 # The stages of .ci/run that have fixed arguments.
-GATE_RELEASE := 7a70a7ce
-# It comes first, so that a clone without the release's commit fails at once.
-ci-history:
-	@bash .ci/history $(GATE_RELEASE)
-# ci-alone and ci-integration run most of test-integration. Only ci-integration-all runs the load tests, the other library conformance
-# tests, and the tests of the test tools.
-LOAD_TESTS := deletions large_answers learners leases many_clients restore_memory unfinished watchers wrong_passwords
-ci-alone: etcd
+# The modules of tests/tests/processes about crashes, the WAL and snapshots. ci-integration-all runs all modules.
+CRASH_TESTS := alone::strace app_snapshot faults kill9 scrub snapshot stalls unapplied_values value_files value_repair wipe
+ci-crashes:
 	@bash tests/deps.sh integration
-	@$(call test-processes,processes,alone:: $(LOAD_TESTS:%=--skip alone::%::))
-ci-integration: etcd
-	@$(call test-processes,processes,--skip alone::)
-	@$(call test-libraries,libraries -k test_replication)
+	@$(call test-processes,processes,$(CRASH_TESTS:%=%::),outrigger outrigger-local)
+ci-files:
+	@bash tests/deps.sh integration
 	@CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) bash tests/ecosystem/run.sh -m gate
-	$(CARGO) test --locked --workspace --test features --test recoveries --test stable
-	$(CARGO) test --locked --workspace --doc
-ci-release:
-	@bash tests/releases/build.sh $(GATE_RELEASE) outrigger
 ci-tools:
-	@bash tests/cluster/build.sh etcd s3 helm containerd coredns provisioner netpol kubernetes vet-netpol
+	@bash tests/deps.sh cluster
+	@bash tests/cluster/build.sh etcd helm containerd coredns provisioner netpol kubernetes clusterctl pause vet-netpol
+ci-e2e:
+	@$(MAKE) e2e E2E_FLAGS="story singleton-failover"
+
+# The stages of ci-full that have fixed arguments.
 # Seeds 1 to 70 reach every fault and crash point; fewer seeds fail the stage.
 ci-sim:
 	@$(MAKE) sim FIRST=1 SEEDS=70 AT_LEAST=70 ALL_MET=1 BUDGET=3600
 ci-chaos:
 	@$(MAKE) chaos STRIKES=16
-ci-upgrade: override FILTER := rolling_upgrade_from_$(GATE_RELEASE)
-ci-upgrade: deps ci-release
-	@{ $(call test-processes,upgrades); } | awk '{ print; fflush() } /^test result: .* [1-9][0-9]* (passed|failed)/ { ran = 1 } \
-	  END { if (!ran) { print "ci-upgrade: no test ran that matches $(FILTER)" >"/dev/stderr"; exit 1 } }'
-ci-e2e:
-	@$(MAKE) e2e E2E_FLAGS="story replace roll secure network restore rest"
-
 # Some process tests need the fail points of the test build.
 ci-integration-all:
 	@$(MAKE) test-integration PROFILE=dev
@@ -185,7 +175,7 @@ chart: ## Check the Helm chart: lint, golden files, refused values, alerts (UPDA
 	@bash tests/chart.sh
 	@bash tests/chart/alerts.sh
 
-demo: deps ## Run examples/orders.yaml on this machine: kill the leader, wipe a volume, fail a SQLite program over (CI=1 ends by itself)
+demo: deps ## Show a SQLite program that loses its host under writes, and continues on a standby (CI=1 ends by itself)
 	@bash tests/demo.sh
 
 sim: deps ## Simulate clusters under faults for 2 minutes (FIRST=n, BUDGET=n, SECONDS_EACH=n); or replay one: SEED=n (MUTANT=name), SCHEDULE=file.json (LOG=1)
@@ -218,12 +208,12 @@ lint: ## Lint the shell, Python and Go files, and the workflows
 	@bash tests/deps.sh lint
 	@bash tests/lint/run.sh
 
+# --all-targets would leave out the test targets with `test = false`. --benches checks the unit tests of every library and program.
 verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	$(CARGO) clippy --workspace --test processes --test determinism --test features --test recoveries --test stable --test upgrades --test stores --test memory --test power --test arm64 --test record_release --locked -- -D warnings
+	$(CARGO) clippy --workspace --lib --bins --benches --test '*' --locked -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --no-deps --locked --package outrigger-client
-	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen" --check
+	"$$(PROFILE=dev bash tests/build.sh --quiet --bin=crdgen)/crdgen" --check
 	@bash tests/deny.sh
 
 # With fail-points the dependencies have the features that clippy has already checked them with.
@@ -238,5 +228,5 @@ fix: ## Format, and apply what clippy can fix
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 generate: deps ## Write crds/ and the generated parts of docs/
-	"$$(PROFILE=dev bash tests/build.sh --quiet)/crdgen"
+	"$$(PROFILE=dev bash tests/build.sh --quiet --bin=crdgen)/crdgen"
 	UPDATE=1 $(CARGO) test --locked --quiet --workspace --test documents

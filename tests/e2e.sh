@@ -44,11 +44,11 @@ began=$SECONDS
 step() { printf '%4d s  %s\n' $((SECONDS - began)) "$*"; }
 
 if [[ " $* " == *" --list "* ]]; then
-  "$(PROFILE=dev bash tests/build.sh --quiet)/outrigger-e2e" "$@"
+  "$(PROFILE=dev bash tests/build.sh --quiet --bin=outrigger-e2e)/outrigger-e2e" "$@"
   exit
 fi
 step "building the binaries"
-bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet)
+bin=$(PROFILE=${PROFILE:-release} bash tests/build.sh --quiet --bin={outrigger,outrigger-operator,kubectl-outrigger,outrigger-e2e})
 arguments=(--plugin "$bin/kubectl-outrigger")
 # Only .ci/full sets this variable.
 if [[ -n ${OUTRIGGER_TEST_RECORD_STATE:-} ]]; then arguments+=(--record); fi

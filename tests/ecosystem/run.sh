@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/isolate.sh
-OUTRIGGER_BIN=${OUTRIGGER_BIN:-$(bash tests/build.sh --quiet)/outrigger}
+OUTRIGGER_BIN=${OUTRIGGER_BIN:-$(bash tests/build.sh --quiet --bin=outrigger)/outrigger}
 OUTRIGGER_ETCD_DIR=$(bash tests/etcd/build.sh)
 bash tests/deps.sh sqlite
 export OUTRIGGER_BIN OUTRIGGER_ETCD_DIR

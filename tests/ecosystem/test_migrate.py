@@ -50,7 +50,7 @@ def contents(etcd):
 
 
 @pytest.mark.parametrize(
-    "version,seed", [pytest.param("3.7", 1, marks=pytest.mark.gate), *((version, seed) for version in VERSIONS for seed in range(2, 8))]
+    "version,seed", [("3.7", 1), *((version, seed) for version in VERSIONS for seed in range(2, 8))]
 )
 def test_kept_revisions_answer_every_read_and_watch_as_etcd_does(site, version, seed):
     # With a batch of one, the snapshot has an unfinished compaction.
@@ -75,7 +75,6 @@ def test_kept_revisions_answer_every_read_and_watch_as_etcd_does(site, version, 
         assert copy.events(first, last) == etcd.events(first, last), first
 
 
-@pytest.mark.gate
 def test_a_later_write_is_named_and_stays_in_the_status_until_it_is_accepted(site):
     etcd, members = site.etcd(), site.members(1)
     etcd.call("lease/grant", ID=7, TTL=3000)
@@ -110,7 +109,6 @@ def test_a_later_write_is_named_and_stays_in_the_status_until_it_is_accepted(sit
     assert f"--rev {revisions[0]}`" in output and "order/2" not in output
 
 
-@pytest.mark.gate
 def test_a_lease_holder_is_named_and_its_copied_lease_waits_for_the_switch(site):
     etcd, members = site.etcd(), site.members(1)
     holder = site.start("holder", [ETCDCTL, f"--endpoints={etcd.url}", "lock", "--ttl=3", "billing"])
@@ -129,7 +127,6 @@ def test_a_lease_holder_is_named_and_its_copied_lease_waits_for_the_switch(site)
     assert 'warning: etcd has deleted "service"' in site.migrate(etcd, members)
 
 
-@pytest.mark.gate
 def test_a_holder_that_renews_late_is_found_and_a_stopped_ones_lock_is_free_at_the_switch(site):
     etcd, members = site.etcd(), site.members(1)
     site.migrate(etcd, members, "--prepare")
@@ -144,7 +141,6 @@ def test_a_holder_that_renews_late_is_found_and_a_stopped_ones_lock_is_free_at_t
     assert (members[0].keys(), members[0].leases()) == (etcd.keys(), etcd.leases()) == ([], {})
 
 
-@pytest.mark.gate
 def test_a_long_lease_fails_the_run_unless_all_its_keys_are_said_to_have_no_holder(site):
     etcd, members = site.etcd(), site.members(1)
     for lease in 7, 8:
@@ -161,7 +157,7 @@ def test_a_long_lease_fails_the_run_unless_all_its_keys_are_said_to_have_no_hold
     assert "may still hold" in site.migrate(etcd, members, code=1) and "migration_problem" not in members[0].status()
 
 
-@pytest.mark.parametrize("writes,is_compacted", [(0, False), (2, False), pytest.param(3, False, marks=pytest.mark.gate), (3, True)])
+@pytest.mark.parametrize("writes,is_compacted", [(0, False), (2, False), (3, False), (3, True)])
 @pytest.mark.parametrize("flag", ["--yes", "--prepare"])
 def test_an_etcd_that_was_restored_after_the_copy_fails_the_run(site, flag, writes, is_compacted):
     """With two writes, every key has the revisions and the version that it has in the copy, and the last event is the same."""
@@ -186,7 +182,7 @@ def test_an_etcd_that_was_restored_after_the_copy_fails_the_run(site, flag, writ
     assert ('"config" has another value' if writes else "restored") in output and members[0].status()["migration_problem"]
 
 
-@pytest.mark.parametrize("version", [pytest.param("3.7", marks=pytest.mark.gate), "3.4", "3.5", "3.6"])
+@pytest.mark.parametrize("version", ["3.7", "3.4", "3.5", "3.6"])
 def test_a_prepared_copy_is_brought_up_to_date_exactly(site, version):
     (etcd, *_), members = site.etcd_cluster(program=VERSIONS[version]()), site.members(3)
     draw, leases = random.Random(1), []
@@ -231,7 +227,7 @@ def test_a_value_that_is_too_large_to_copy_later_is_named_until_it_is_gone(site)
     assert members[0].keys() == etcd.keys()
 
 
-@pytest.mark.parametrize("differs_in", ["revision", pytest.param("hash", marks=pytest.mark.gate)])
+@pytest.mark.parametrize("differs_in", ["revision", "hash"])
 def test_a_diverged_member_is_named_and_an_unreachable_one_too(site, differs_in):
     snapshots = [site.folder / "odd.db", site.folder / "usual.db"]
     for snapshot, values in zip(snapshots, [["open"] * (differs_in == "hash"), ["paid"]], strict=True):

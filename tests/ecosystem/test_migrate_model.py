@@ -140,7 +140,7 @@ class World:
         assert self.members[0].phase() == "empty" or self.members[0].status()["migration_problem"]
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.gate] * (seed == 3)) for seed in SEEDS])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_no_run_succeeds_with_other_data(site, seed):
     world = World(site, seed)
     draw = world.draw

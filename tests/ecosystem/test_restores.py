@@ -291,7 +291,7 @@ class Life:
             archiver.send_signal(signal.SIGCONT)
 
 
-@pytest.mark.parametrize("seed", [pytest.param(SEEDS[0], marks=pytest.mark.gate), *SEEDS[1:]])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_restore_equals_the_model_or_is_refused(site, seed):
     life = Life(site, seed)
     life.start()

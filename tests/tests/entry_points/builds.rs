@@ -13,6 +13,28 @@ mkdir -p target/$4/$6
 for word; do [ "$last" != --bin ] || echo $6 >target/$4/$6/$word; last=$word; done"#;
 
 #[test]
+fn the_demo_builds_only_the_sidecar_and_the_local_runner_is_built_at_its_first_use() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    sandbox.stub("../checkout/target/debug/outrigger-local", "echo \"started with $*\"")?;
+    let builds = |line| -> Result<(Vec<String>, String)> {
+        let run = sandbox.run(line)?;
+        ensure!(run.succeeded, "{line}: {}", run.output);
+        let builds = run.calls_of("cargo build");
+        let words = builds.iter().flat_map(|call| call.line.split(' '));
+        Ok((words.filter(|word| word.starts_with("--bin")).map(str::to_owned).collect(), run.output.clone()))
+    };
+    assert_eq!(builds("bash tests/demo.sh")?.0, ["--bin=outrigger"]);
+
+    let quickstart = "PATH=$PWD/target/bin:$PATH; cd /; outrigger-local up -f 'my orders.yaml'";
+    for expected in [&["--bin=outrigger-local"][..], &[]] {
+        let (programs, output) = builds(quickstart)?;
+        assert_eq!(programs, expected);
+        ensure!(output.starts_with("started with up -f my orders.yaml\n"), "{output}");
+    }
+    Ok(())
+}
+
+#[test]
 fn only_the_sidecar_is_built_with_the_release_profile() -> Result<()> {
     let sandbox = Sandbox::new()?;
     sandbox.stub("cargo", CARGO)?;
@@ -109,9 +131,12 @@ fn the_timeout_passes_on_the_output_and_the_exit_status() -> Result<()> {
 
 /// The build of the other tests excludes them, so nothing else would notice if they stopped running.
 #[test]
-fn a_failure_of_the_cores_unit_tests_fails_the_run() -> Result<()> {
+fn a_failed_suite_fails_the_run() -> Result<()> {
     let sandbox = Sandbox::new()?;
-    sandbox.stub("cargo", r#"case "$*" in *--package=outrigger-core*) exit 101 ;; esac"#)?;
+    let built = r#"{"executable": "suite", "profile": {"test": true}, "manifest_path": "Cargo.toml",
+        "target": {"test": true, "kind": ["lib"], "name": "outrigger_core"}}"#;
+    sandbox.stub("cargo", &format!("echo '{}'", built.replace('\n', "")))?;
+    sandbox.stub("suite", "echo 'test result: ok. 1 passed; 0 failed'; exit 101")?;
     let run = sandbox.run_python("tests/run_tests.py")?;
     ensure!(!run.succeeded && run.output.contains("failed: outrigger_core"), "{}", run.output);
     Ok(())

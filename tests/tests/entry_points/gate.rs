@@ -46,84 +46,47 @@ fn the_summary_and_the_result_include_background_stages() -> Result<()> {
 }
 
 #[test]
-fn the_gate_runs_an_upgrade_and_the_scenario_secure() -> Result<()> {
+fn the_gate_runs_its_fixed_stages_and_a_singleton_on_kubernetes() -> Result<()> {
     let run = stages("FILTER=some bash .ci/run")?;
-    let summary = summary(&run);
-    ensure!(summary.starts_with("ci-history ok, test ok, etcd& ok, verify ok, ci-alone ok"), "{summary}");
-    ensure!(summary.contains("ci-tools& ok, ci-release& ok, ci-sim& ok, ci-integration ok"), "{summary}");
-    ensure!(summary.ends_with("ci-upgrade ok, ci-e2e ok, total ok"), "{summary}");
+    let expected = "test ok, ci-tools& ok, verify ok, demo ok, ci-crashes ok, ci-files ok, chart ok, ci-e2e ok, total ok";
+    assert_eq!(summary(&run), expected, "{}", run.output);
     ensure!(run.calls.iter().all(|call| call.variable("FILTER").is_empty()));
 
     let sandbox = Sandbox::new()?;
     sandbox.stub_cluster()?;
     let run = sandbox.run("make ci-e2e PROFILE=dev E2E_FLAGS='--context staging'")?;
     let scenarios = &run.calls_of("outrigger-e2e --plugin")[0].line;
-    ensure!(scenarios.contains(" secure ") && run.calls_of("clusterctl up").len() == 1, "{scenarios}");
+    ensure!(scenarios.ends_with(" story singleton-failover"), "{scenarios}");
+    assert_eq!(run.calls_of("clusterctl up").len(), 1);
     Ok(())
 }
 
 #[test]
-fn the_gate_skips_only_load_tests_and_ci_full_skips_no_process_test() -> Result<()> {
+fn the_gate_names_existing_process_tests_and_ci_full_skips_none() -> Result<()> {
     let sandbox = Sandbox::new()?;
     sandbox.stub_cluster()?;
     sandbox.stub("../checkout/tests/conformance/run.sh", "")?;
     let filters = |line| -> Result<Vec<String>> {
         let run = sandbox.run(line)?;
-        let calls = run.calls_of("cargo test");
-        let filters = calls.iter().filter_map(|call| call.line.split_once("--test processes --"));
+        let filters = run.calls.iter().filter_map(|call| call.line.split_once("--test processes --"));
+        let filters = filters.filter(|(command, _)| command.contains(" test "));
         Ok(filters.map(|(_, filter)| filter.trim().to_owned()).collect())
     };
 
-    let gate = filters("make ci-alone ci-integration")?;
-    assert_eq!(gate[1..], ["--skip alone::"]);
-    let mut alone = gate[0].split(" --skip ");
-    assert_eq!(alone.next(), Some("alone::"));
-    for skipped in alone {
-        let file = format!("tests/processes/{}.rs", skipped.trim_end_matches("::").replace("::", "/"));
-        ensure!(skipped.starts_with("alone::") && std::fs::exists(&file)?, "no module is named {skipped}");
+    let gate = filters("make ci-crashes")?;
+    ensure!(gate.len() == 1 && gate[0].contains("kill9::"), "{gate:?}");
+    // A filter that matches nothing would pass.
+    for module in gate[0].split(' ') {
+        let file = format!("tests/processes/{}.rs", module.trim_end_matches("::").replace("::", "/"));
+        ensure!(std::fs::exists(&file)?, "no module is named {module}");
     }
 
     assert_eq!(filters("make ci-integration-all")?, [""]);
     sandbox.stub("../checkout/.ci/stages", "")?;
     let full = sandbox.run("make ci-full")?;
-    ensure!(full.calls_of("stages")[0].line.contains(" ci-integration-all "), "{}", full.output);
-    Ok(())
-}
-
-#[test]
-fn ci_upgrade_builds_one_release_and_needs_a_test_that_passes() -> Result<()> {
-    let sandbox = Sandbox::new()?;
-    sandbox.stub_cluster()?;
-    for (result, code, succeeds) in [
-        ("ok. 1 passed; 0 failed", 0, true),
-        ("ok. 0 passed; 0 failed; 0 ignored; 0 measured; 12 filtered out", 0, false),
-        ("FAILED. 0 passed; 1 failed", 101, false),
-    ] {
-        sandbox
-            .stub("cargo", &format!("[ $1 = build ] || {{ echo 'test result: {result}'; exit {code}; }}"))?;
-        let run = sandbox.run("make ci-upgrade FILTER=other")?;
-        assert_eq!(run.succeeded, succeeds, "{}", run.output);
-        let lines = |prefix| run.calls_of(prefix).iter().map(|call| call.line.as_str()).collect::<Vec<_>>();
-        assert_eq!(lines("build.sh"), ["build.sh 7a70a7ce outrigger"]);
-        let test = "cargo test --locked --workspace --test upgrades -- rolling_upgrade_from_7a70a7ce";
-        assert_eq!(lines("cargo test"), [test]);
+    let stages = &full.calls_of("stages")[0].line;
+    for stage in ["ci-integration-all", "ci-sim", "ci-chaos", "test-upgrades", "compat"] {
+        ensure!(stages.contains(&format!(" {stage} ")), "{stages}");
     }
-    Ok(())
-}
-
-#[test]
-fn a_shallow_clone_fetches_its_history_or_says_how() -> Result<()> {
-    let sandbox = Sandbox::new()?;
-    sandbox.allow("git")?;
-    let setup = "git init -q && git add .ci tests/isolate.sh && for n in 1 2; do \
-        git -c user.name=test -c user.email=test@example.invalid commit -q --allow-empty -m $n; done && \
-        for clone in online offline; do git clone -q --depth=1 \"file://$PWD\" ../$clone; done && \
-        git -C ../offline remote set-url origin ../missing";
-    let run = sandbox.run(setup)?;
-    ensure!(run.succeeded, "{}", run.output);
-    let run = sandbox.run("bash ../online/.ci/history $(git rev-parse HEAD~)")?;
-    ensure!(run.succeeded && run.output.contains("fetching"), "{}", run.output);
-    let run = sandbox.run("bash ../offline/.ci/history $(git rev-parse HEAD~)")?;
-    ensure!(!run.succeeded && run.output.contains("git fetch --unshallow"), "{}", run.output);
     Ok(())
 }

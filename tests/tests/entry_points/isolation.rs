@@ -15,9 +15,8 @@ const NOT_ISOLATED: [&str; 3] = [
     "tests/cluster/load-image",
 ];
 /// Without these arguments, the scripts end before they start a program.
-const ARGUMENTS: [(&str, &str); 13] = [
+const ARGUMENTS: [(&str, &str); 12] = [
     ("tests/arm64/binfmt.sh", "qemu true"),
-    (".ci/history", "0000000"),
     (".ci/stages", "images"),
     ("tests/clients/build.sh", "go"),
     ("tests/cluster/images/build.sh", "busybox busybox.tar"),

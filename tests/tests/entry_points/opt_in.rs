@@ -82,7 +82,7 @@ fn e2e_loads_and_passes_the_previous_release() -> Result<()> {
     sandbox.stub("busybox", "")?;
     let run = sandbox.run("PROFILE=dev bash tests/e2e.sh from-release")?;
     ensure!(run.succeeded, "{}", run.output);
-    let commit = "7a70a7ce";
+    let commit = "1869c9be";
     let push = format!("buildah --storage-driver vfs push --quiet outrigger:released-{commit} ");
     assert_eq!(run.calls_of(&push).len(), 1);
     ensure!(run.calls_of("clusterctl load")[0].line.contains(&format!("images/released-{commit}/")));
