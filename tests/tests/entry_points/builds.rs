@@ -129,7 +129,6 @@ fn the_timeout_passes_on_the_output_and_the_exit_status() -> Result<()> {
     Ok(())
 }
 
-/// The build of the other tests excludes them, so nothing else would notice if they stopped running.
 #[test]
 fn a_failed_suite_fails_the_run() -> Result<()> {
     let sandbox = Sandbox::new()?;

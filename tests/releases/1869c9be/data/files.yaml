@@ -1,0 +1,51 @@
+earlier_revision: 7
+earlier:
+- caf\xe9 \xff.txt file mode=644 size=10 sha256=bb45d1f9b7f8c6de400172fd3046bcf9e45eed52a86502ae4168e9108b69e5e1 modified=1000000010.123456789
+- chunks.bin file mode=644 size=409600 sha256=b1db93b8ec9775b0a498a0b1205b6c723836046306d7c602ac84057f4414a2aa modified=1000409600.123456789
+- empty file mode=644 size=0 sha256=e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855 modified=1000000000.123456789
+- first-name file mode=644 size=12 sha256=9182d99a4c4e567b9621073fe844c45c4e8828ce0490f5bdce761816de24db89 modified=1000000012.123456789
+- first-name is also nested/second-name
+- first-name is also third-name
+- large.bin file mode=644 size=70001 sha256=271785cf80d3757e5ea974527f3f256833f3768b39fbfa0f7c41f8d21761056c modified=1000070001.123456789
+- link link target=nested/deeper/secret
+- nested directory mode=755
+- nested/dangling link target=../missing
+- nested/deeper directory mode=750
+- nested/deeper/secret file mode=600 size=24 sha256=5179194f61f2ef174ec0f711979c97eb960cd12396423b7c189e72d4e2a16708 modified=1000000024.123456789
+- nested/deeper/vacant directory mode=755
+- nested/journal.db file mode=644 size=9216 sha256=508132e4669ee6fa9b2ebf2b2c79825f0c2a5c399b123784bbc55499e69f80bc
+- nested/read-only file mode=444 size=6 sha256=0c3071418e6356e614898c84ed064ca95e88551bc0811b534bdf1952ecdae534 modified=1000000006.123456789
+- nested/run.sh file mode=755 size=10 sha256=a8076d3d28d21e02012b20eaf7dbf75409a6277134439025f282e368e3305abf modified=1000000010.123456789
+- nested/second-name file mode=644 size=12 sha256=9182d99a4c4e567b9621073fe844c45c4e8828ce0490f5bdce761816de24db89 modified=1000000012.123456789
+- nested/second-name is also third-name
+- old-name file mode=644 size=8 sha256=9841f7cf70d5e5b5ad1f5fab17bf790857a7f03f366deba825e3daa32eebc81d modified=1000000008.123456789
+- open.log file mode=644 size=11 sha256=fab6b09a2e8c345ae178416a47a4b1d079d03552c63e514a253e552091e53cd0
+- removed file mode=644 size=8 sha256=6b95743f7339e0aff16c1d1b9f453711ffcdc3fed9b6787af264f9601c4e2961 modified=1000000008.123456789
+- sparse.bin file mode=644 size=8388608 sha256=41789507696681d569a5e91b71178039ad595aa10257f974aa7ca2fb9d638cc1
+- sparse.bin has holes
+- third-name file mode=644 size=12 sha256=9182d99a4c4e567b9621073fe844c45c4e8828ce0490f5bdce761816de24db89 modified=1000000012.123456789
+- wal.db file mode=644 size=16384 sha256=c773c13a8306ec87c5e8107fa14ec920896f0e52564dd365c396bb1592f4446c
+- zeros.bin file mode=644 size=140003 sha256=fbde82420d5eda6805fb0a052c65bc2e7b9f80ce51498b2bbac1d1c89f90b5b4 modified=1000140003.123456789
+latest:
+- caf\xe9 \xff.txt file mode=644 size=10 sha256=bb45d1f9b7f8c6de400172fd3046bcf9e45eed52a86502ae4168e9108b69e5e1 modified=1000000010.123456789
+- chunks.bin file mode=644 size=250000 sha256=c6f2fb54529b8e77619c5000f39ac71ca063513375a5c31add55753f9983a94e
+- empty file mode=644 size=0 sha256=e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855 modified=1000000000.123456789
+- first-name file mode=644 size=12 sha256=9182d99a4c4e567b9621073fe844c45c4e8828ce0490f5bdce761816de24db89 modified=1000000012.123456789
+- first-name is also nested/second-name
+- large.bin file mode=644 size=70009 sha256=76a85b27d86f77d99266c41c04109b79038f2f7fbb483d14d59a4a4fdfbf1cae modified=1000070009.123456789
+- link link target=nested/deeper/secret
+- nested directory mode=755
+- nested/dangling link target=../missing
+- nested/deeper directory mode=750
+- nested/deeper/secret file mode=600 size=8 sha256=2b82a87cdbc86244e1d95bf956e51e0311bfe1326cf39eb1548b44ff7aa943c0 modified=1000000008.123456789
+- nested/deeper/vacant directory mode=755
+- nested/journal.db file mode=644 size=12288 sha256=8d8f495328fdf98609ffff9d109fa0de72d140577f119a3433ad596733d2973a
+- nested/new-name file mode=644 size=8 sha256=9841f7cf70d5e5b5ad1f5fab17bf790857a7f03f366deba825e3daa32eebc81d modified=1000000008.123456789
+- nested/read-only file mode=444 size=6 sha256=0c3071418e6356e614898c84ed064ca95e88551bc0811b534bdf1952ecdae534 modified=1000000006.123456789
+- nested/run.sh file mode=755 size=10 sha256=a8076d3d28d21e02012b20eaf7dbf75409a6277134439025f282e368e3305abf modified=1000000010.123456789
+- nested/second-name file mode=644 size=12 sha256=9182d99a4c4e567b9621073fe844c45c4e8828ce0490f5bdce761816de24db89 modified=1000000012.123456789
+- open.log file mode=644 size=23 sha256=9a422d1f06b835a348ec423fcdb5b7eb738920b912914008bd018de7b4f79bc8
+- sparse.bin file mode=644 size=8388608 sha256=ab54b3d723a593c3ca9c5065b1684b5805fbc3d80f0585bb1ba4371165c01d1d
+- sparse.bin has holes
+- wal.db file mode=644 size=20480 sha256=b530217ca642d38e2ea96de67a3a57c70378e3859b38d55961ff85ec56a867b7
+- zeros.bin file mode=644 size=140003 sha256=fbde82420d5eda6805fb0a052c65bc2e7b9f80ce51498b2bbac1d1c89f90b5b4 modified=1000140003.123456789
