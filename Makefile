@@ -81,8 +81,6 @@ test-libraries = CARGO='$(CARGO)' OUTRIGGER_CACHE=$(CACHE) FILTER='$(FILTER)' ba
 test: deps ## Run the unit, property, simulator, smoke and compatibility tests (no Go, no root; FILTER=name, TARGET=server or smoke)
 	@CARGO='$(CARGO)' python3 tests/run_tests.py $(addprefix --target=,$(call explicit,TARGET)) $(FILTER)
 
-# Unoptimized, the core is too slow for the load tests: deleting 200,000 keys would exceed the request timeout.
-test-integration: override CARGO += --config=profile.dev.package.outrigger-core.opt-level=1
 test-integration: etcd ## Run the process tests with faults, etcd, etcdctl, S3 and the client libraries (needs Go; FILTER=name)
 	@bash tests/deps.sh integration
 	@$(call test-processes,processes)

@@ -27,7 +27,9 @@ AT_ONCE = 3
 WAITING = ["smoke", "outrigger_sidecar"]
 # The tests, and the programs that they start.
 PROGRAMS = ["--bin=outrigger", "--bin=outrigger-local"]
-PRODUCT = ["build", "--tests", *PROGRAMS, *WORKSPACE]
+PRODUCT = ["build", "--tests", *PROGRAMS, *WORKSPACE, "--exclude=outrigger-core"]
+# The profile optimizes outrigger-core for the load tests. Optimizing its unit tests would take far longer than it saves when they run.
+UNOPTIMIZED_CORE = "--config=profile.dev.package.outrigger-core.opt-level=0"
 TOOL_TESTS = ["--test=determinism", "--test=features", "--test=recoveries", "--test=stable"]
 TOOLS = ["test", "--no-run", "--lib", "--bin=outrigger-e2e", "--bin=outrigger-scale", *TOOL_TESTS, *WORKSPACE]
 WITH_TIMEOUT = [*ISOLATED, sys.executable, str(ROOT / "tests/timeout.py")]
@@ -42,7 +44,8 @@ class Suite:
 
 def unit_tests_of(package: str) -> list[str]:
     """Returns the cargo arguments that select one package's unit tests, with the workspace's features."""
-    return ["test", "--lib", "--locked", f"--package={package}", "--package=outrigger-features"]
+    profile = [UNOPTIMIZED_CORE] if package == "outrigger-core" else []
+    return ["test", "--lib", "--locked", f"--package={package}", "--package=outrigger-features", *profile]
 
 
 def selection_of(name: str) -> list[str]:
@@ -104,6 +107,8 @@ def main() -> None:
     suites = build(selection, tools)
     if tools:
         suites.append(Suite("doctests", [*CARGO, "test", *WORKSPACE, "--doc", "--no-fail-fast", "--"], ROOT))
+    elif selection is PRODUCT:
+        suites.insert(0, Suite("outrigger_core", [*CARGO, *unit_tests_of("outrigger-core"), "--"], ROOT))
     suites.sort(key=lambda suite: suite.name not in WAITING)
     passed, failed, broken = 0, 0, []
     pool = ThreadPoolExecutor(AT_ONCE)

@@ -129,14 +129,26 @@ fn the_timeout_passes_on_the_output_and_the_exit_status() -> Result<()> {
     Ok(())
 }
 
+/// The build of the other tests excludes them, so nothing else would notice if they stopped running.
 #[test]
-fn a_failed_suite_fails_the_run() -> Result<()> {
+fn a_failure_of_the_cores_unit_tests_fails_the_run() -> Result<()> {
     let sandbox = Sandbox::new()?;
-    let built = r#"{"executable": "suite", "profile": {"test": true}, "manifest_path": "Cargo.toml",
-        "target": {"test": true, "kind": ["lib"], "name": "outrigger_core"}}"#;
-    sandbox.stub("cargo", &format!("echo '{}'", built.replace('\n', "")))?;
-    sandbox.stub("suite", "echo 'test result: ok. 1 passed; 0 failed'; exit 101")?;
+    sandbox.stub("cargo", r#"case "$*" in *--package=outrigger-core*) exit 101 ;; esac"#)?;
     let run = sandbox.run_python("tests/run_tests.py")?;
     ensure!(!run.succeeded && run.output.contains("failed: outrigger_core"), "{}", run.output);
+    Ok(())
+}
+
+#[test]
+fn a_crate_is_built_incrementally_from_its_second_build_on() -> Result<()> {
+    let sandbox = Sandbox::new()?;
+    let is_incremental = |unit| -> Result<bool> {
+        let run = sandbox
+            .run(&format!(".cargo/rustc.sh rustc -C extra-filename=-{unit} -C incremental=$TMPDIR lib.rs"))?;
+        let line = &run.calls_of("rustc")[0].line;
+        ensure!(run.succeeded && line.ends_with(" lib.rs"), "{line}: {}", run.output);
+        Ok(line.contains("incremental="))
+    };
+    assert_eq!([is_incremental("a")?, is_incremental("a")?, is_incremental("b")?], [false, true, false]);
     Ok(())
 }
