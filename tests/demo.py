@@ -6,6 +6,7 @@ Each of the three hosts is a loopback address with a directory, a member, and `o
 OUTRIGGER_LOOPBACK and OUTRIGGER_DEMO_DIR move them. With CI set, the demo ends by itself.
 """
 
+import ctypes
 import fcntl
 import http.client
 import ipaddress
@@ -23,6 +24,9 @@ CLIENT_PORT, PEER_PORT, HTTP_PORT, GATE_PORT, PROGRAM_PORT = 2379, 2380, 2381, 1
 TIMEOUT_SECONDS = 60
 ROWS_BEFORE_THE_LOSS = 100
 ROWS_AFTER_THE_LOSS = 20
+PR_SET_PDEATHSIG = 1
+# Only a directory with this file is deleted.
+MARKER = "made-by-the-demo"
 OUTRIGGER = sys.argv[1]
 LOOPBACK = os.environ.get("OUTRIGGER_LOOPBACK") or "127.0.1.0/24"
 DIRECTORY = Path(os.environ.get("OUTRIGGER_DEMO_DIR") or ".outrigger/demo").absolute()
@@ -36,6 +40,11 @@ def fail(problem):
     sys.exit(f"demo failed: {problem}. The logs are in {DIRECTORY}/host-*/")
 
 
+def end_with_the_demo():
+    """Makes the kernel kill this child process if the demo is killed."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
 class Host:
     def __init__(self, number, ip):
         self.name, self.ip = f"host-{number}", ip
@@ -43,18 +52,17 @@ class Host:
         self.processes = {}
 
     def start(self, role, *arguments):
-        self.directory.mkdir(exist_ok=True)
         with open(self.directory / f"{role}.log", "a") as log:
             # In a session of its own, a process does not get the terminal's Ctrl-C, so the demo can stop them in order.
             self.processes[role] = subprocess.Popen(
-                [OUTRIGGER, *arguments], stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True
+                [OUTRIGGER, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True, preexec_fn=end_with_the_demo
             )
 
     def start_member(self, hosts):
         ports = {"client": CLIENT_PORT, "peer": PEER_PORT, "http": HTTP_PORT}
         flags = [f"--listen-{name}={self.ip}:{port}" for name, port in ports.items()]
         flags += [f"--name={self.name}", f"--data-dir={self.directory / 'member'}", f"--advertise-peer={self.ip}:{PEER_PORT}"]
-        flags += [f"--peers={','.join(host.ip for host in hosts)}", f"--cluster-size={len(hosts)}", "--exit-with-stdin"]
+        flags += [f"--peers={','.join(host.ip for host in hosts)}", f"--cluster-size={len(hosts)}"]
         self.start("member", "run", *flags, *(["--found"] if self is hosts[0] else []))
 
     def start_program(self):
@@ -160,12 +168,13 @@ def show_keys(hosts, lost, standby):
 def claim(hosts):
     """Refuses to disturb another cluster, then clears the hosts' directories. Returns the lock on their parent."""
     for host in hosts:
-        with socket.socket() as probe:
-            if probe.connect_ex((host.ip, CLIENT_PORT)) == 0:
-                sys.exit(
-                    f"demo: a cluster runs on {LOOPBACK} already: stop it (Ctrl-C where it was started), "
-                    "or set OUTRIGGER_LOOPBACK=127.0.2.0/24 and OUTRIGGER_DEMO_DIR"
-                )
+        for port in (CLIENT_PORT, PEER_PORT, HTTP_PORT, GATE_PORT, PROGRAM_PORT):
+            with socket.socket() as probe:
+                if probe.connect_ex((host.ip, port)) == 0:
+                    sys.exit(
+                        f"demo: {host.ip}:{port} is in use: stop what listens there, such as another demo, "
+                        "or set OUTRIGGER_LOOPBACK=127.0.2.0/24 and OUTRIGGER_DEMO_DIR"
+                    )
     DIRECTORY.mkdir(parents=True, exist_ok=True)
     # `outrigger-local` locks its directory with the same file.
     lock = open(DIRECTORY / "runner.lock", "a")
@@ -174,8 +183,12 @@ def claim(hosts):
     except BlockingIOError:
         sys.exit(f"demo: a running cluster uses {DIRECTORY}: stop it, or set OUTRIGGER_DEMO_DIR")
     for host in hosts:
-        if host.directory.exists():
+        if (host.directory / MARKER).exists():
             shutil.rmtree(host.directory)
+        elif host.directory.exists():
+            sys.exit(f"demo: {host.directory} was not made by the demo: move it, or set OUTRIGGER_DEMO_DIR")
+        host.directory.mkdir()
+        (host.directory / MARKER).touch()
     return lock
 
 
@@ -194,7 +207,11 @@ def main():
     for ending in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, lambda number, _frame: sys.exit(128 + number))
     hosts = [Host(number, ip) for number, ip in enumerate(addresses())]
-    with claim(hosts):
+    try:
+        lock = claim(hosts)
+    except OSError as error:
+        sys.exit(f"demo: cannot use {DIRECTORY} ({error.strerror}): set OUTRIGGER_DEMO_DIR to another directory")
+    with lock:
         try:
             lost, standby = show_failover(hosts)
             show_keys(hosts, lost, standby)
@@ -205,6 +222,7 @@ def main():
             print(f"  curl -d hello http://{standby.ip}:{GATE_PORT}/    # adds a row, and prints its number")
             print(f"  {Path('target/bin/outrigger').absolute()} status --endpoint {standby.ip}:{CLIENT_PORT}")
             print(f"The data and the logs are in {DIRECTORY}")
+            signal.signal(signal.SIGINT, lambda _number, _frame: sys.exit())
             signal.pause()
         finally:
             # A wrapper needs the members to resign.

@@ -6,17 +6,16 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/isolate.sh
 built=target/release/.outrigger-built
-mkdir -p target
-rm -rf target/bin
-if [[ -n ${PROFILE:-} ]]; then
-  bin=$(bash tests/build.sh --quiet)
-  ln -sr "$bin" target/bin
-elif [[ -e $built && -z $(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit) ]]; then
-  ln -s release target/bin
+if [[ -z ${PROFILE:-} && -e $built && -z $(find Cargo.toml Cargo.lock sidecar operator -newer "$built" -print -quit) ]]; then
+  bin=target/release
 else
-  bash tests/build.sh --bin=outrigger >/dev/null
-  mkdir target/bin
-  ln -s ../debug/outrigger target/bin/
-  ln -s ../../tests/first_use.sh target/bin/outrigger-local
+  bin=$(bash tests/build.sh --bin=outrigger)
 fi
+runner=tests/first_use.sh
+if [[ $bin == */release ]]; then runner=$bin/outrigger-local; fi
+# Another demo may be using these links, so each is replaced in one step.
+[[ ! -L target/bin ]] || rm -f target/bin
+mkdir -p target/bin
+ln -sfr "$bin/outrigger" target/bin/outrigger
+ln -sfr "$runner" target/bin/outrigger-local
 exec python3 -B tests/demo.py target/bin/outrigger

@@ -52,7 +52,7 @@ async fn the_demo_refuses_to_start_on_the_addresses_of_a_running_demo() -> Resul
     let data = checkout.path().join(".outrigger/demo");
     let cluster = Cluster::start(&binaries::outrigger()?, &data, 1).await?;
     let stderr = run_beside(&cluster, checkout.path(), &cluster.range).await?;
-    ensure!(stderr.contains("a cluster runs on"), "{stderr}");
+    ensure!(stderr.contains(":2379 is in use"), "{stderr}");
     Ok(())
 }
 
@@ -64,5 +64,15 @@ async fn the_demo_keeps_the_data_of_a_demo_on_other_addresses() -> Result<()> {
     let _lock = Layout::create(&data)?.lock("orders")?;
     let stderr = run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await?;
     ensure!(stderr.contains("a running cluster uses"), "{stderr}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_demo_keeps_a_directory_that_it_has_not_made() -> Result<()> {
+    let checkout = checkout()?;
+    let data = checkout.path().join(".outrigger/demo/host-0");
+    let cluster = Cluster::start(&binaries::outrigger()?, &data, 1).await?;
+    let stderr = run_beside(&cluster, checkout.path(), &AddressRange::claim()?).await?;
+    ensure!(stderr.contains("host-0 was not made by the demo"), "{stderr}");
     Ok(())
 }
