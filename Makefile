@@ -207,15 +207,14 @@ lint: ## Lint the shell, Python and Go files, and the workflows
 	@bash tests/lint/run.sh
 
 # --all-targets would leave out the test targets with `test = false`. --benches checks the unit tests of every library and program.
-verify: deps lint ## Formatting, lints, docs, generated files, dependency rules
+verify: deps lint ## Formatting, lints, generated files, dependency rules
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --lib --bins --benches --test '*' --locked -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --no-deps --locked --package outrigger-client
 	"$$(PROFILE=dev bash tests/build.sh --quiet --bin=crdgen)/crdgen" --check
 	@bash tests/deny.sh
 
 # With fail-points the dependencies have the features that clippy has already checked them with.
-rustdoc: deps ## Check the doc comments of all crates; verify checks only those of the client library
+rustdoc: deps ## Check the doc comments of all crates
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --features outrigger-sidecar/fail-points
 
 advisories: ## Check the Rust dependencies against the RustSec database, which it downloads from GitHub

@@ -170,11 +170,32 @@ fn a_run_on_a_changed_tree_passes_nothing() -> Result<()> {
 }
 
 #[test]
+fn no_pass_covers_an_uncommitted_change() -> Result<()> {
+    let repository = Repository::new()?;
+    repository.full("", "")?;
+    repository.shell("touch untracked")?;
+    assert_eq!(repository.missing()?, EVERYTHING);
+    assert_eq!(repository.full("", "RESUME=1 STAGES=build")?, "build");
+    repository.shell("rm untracked")?;
+    assert_eq!(repository.missing()?, "");
+    Ok(())
+}
+
+#[test]
+fn a_directory_is_not_a_stage() -> Result<()> {
+    let run = Repository::new()?.0.run("real-make ci-full STAGES='build charts'")?;
+    ensure!(!run.succeeded && run.output.contains("invalid stage \"charts\""), "{}", run.output);
+    Ok(())
+}
+
+#[test]
 fn a_damaged_or_unreadable_record_means_missing() -> Result<()> {
     let repository = Repository::new()?;
     repository.full("", "")?;
     let record = repository.0.path(RECORD);
     let whole = fs::read_to_string(&record)?;
+    fs::write(&record, whole.replace('\n', "\r\n"))?;
+    assert_eq!(repository.missing()?, "");
     fs::write(&record, format!("{whole}0123abcd build fai\n"))?;
     assert_eq!(repository.missing()?, EVERYTHING);
     repository.full("", "RESUME=1")?;
