@@ -102,9 +102,18 @@ fn deleted_volumes(facts: &Facts, record: &Record) -> Option<String> {
     })
 }
 
-/// Whether the recovery excludes keys, and this sidecar is too old to be trusted with that.
-fn is_too_old_for(record: &Record, report: &Report) -> bool {
-    record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty()) && unsupported::is_too_old(report)
+/// Whether the recovery excludes keys, and this sidecar is not known to be new enough for that. An old one would ignore the exclusions.
+fn may_ignore_exclusions(record: &Record, report: &Report) -> bool {
+    record.exclude.as_ref().is_some_and(|exclude| !exclude.is_empty()) && !unsupported::is_supported(report)
+}
+
+/// Why a sidecar whose version cannot be read is not trusted with exclusions.
+fn unreadable_version(pod: &str, report: &Report) -> String {
+    let (version, (major, minor)) = (&report.version, unsupported::OLDEST_SIDECAR);
+    format!(
+        "{pod} reports the version {version:?}, which cannot be read, and only {major}.{minor} or later can exclude keys: remove or \
+         update spec.sidecar.image"
+    )
 }
 
 /// The next step towards having no pods; `None` when there are none.
@@ -159,7 +168,7 @@ fn found(facts: &Facts, record: &Record, permit: &Permit) -> Decision {
         return write(Record { stage: Stage::Complete, message, ..record.clone() });
     }
     let staged = report.staged.as_ref().filter(|staged| Some(staged.sha256) == permit.staged);
-    let is_usable = report.member == permit.founder_member && !is_too_old_for(record, report);
+    let is_usable = report.member == permit.founder_member && !may_ignore_exclusions(record, report);
     let Some(staged) = staged.filter(|_| is_usable) else {
         // The volume was replaced or has lost the file, or the pod has an older image now.
         return write(restarted(record));

@@ -49,10 +49,21 @@ fn too_old(facts: &Facts) -> impl Iterator<Item = (PodId, &Report)> {
         .filter_map(|(pod, fact)| Some((*pod, fact.report().filter(|report| is_too_old(report))?)))
 }
 
-/// Whether the sidecar is from before the previous release.
+/// Whether the sidecar is known to be from before the previous release.
+///
+/// A version that cannot be read does not count, because no hibernation would end the wait for it.
 pub(super) fn is_too_old(report: &Report) -> bool {
-    let mut numbers = report.version.split('.').map(str::parse::<u32>);
-    matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < OLDEST_SIDECAR)
+    release(report).is_some_and(|release| release < OLDEST_SIDECAR)
+}
+
+/// Whether the sidecar is known to be of the previous release or a later one.
+pub(super) fn is_supported(report: &Report) -> bool {
+    release(report).is_some_and(|release| release >= OLDEST_SIDECAR)
+}
+
+fn release(report: &Report) -> Option<(u32, u32)> {
+    let mut numbers = report.version.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -5,8 +5,12 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::{PATIENCE, blocked, canceled, is_quorum, is_too_old_for, needs_consent, waiting, write};
+use super::{
+    PATIENCE, blocked, canceled, is_quorum, may_ignore_exclusions, needs_consent, unreadable_version,
+    waiting, write,
+};
 use crate::decide::step::{Decision, RecoveryStep, Step};
+use crate::decide::unsupported::is_too_old;
 use crate::facts::{Answer, Facts, MemberPhase, Report, Staged, Staging, Survivor, backup_founder};
 use crate::founding::Permit;
 use crate::ids::{PerPool, PodId};
@@ -190,7 +194,10 @@ fn permit(facts: &Facts, record: &Record, survivors: &[(PodId, &Survivor)], sour
             "{founder} has the newest data, but spec.replicas excludes it: raise spec.replicas"
         ));
     }
-    if is_too_old_for(record, report) {
+    if may_ignore_exclusions(record, report) {
+        if !is_too_old(report) {
+            return blocked(unreadable_version(&founder, report));
+        }
         return blocked(format!(
             "{founder} runs version {}, which is too old for this recovery: remove or update spec.sidecar.image",
             report.version

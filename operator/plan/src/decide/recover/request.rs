@@ -1,8 +1,12 @@
 //! Accepts or refuses a request. Everything that can be checked while the old cluster runs is checked here, before any pod stops.
 
-use super::{RecoveryStep, canceled, deleted_volumes, is_quorum, is_too_old_for, restarted, waiting, write};
+use super::{
+    RecoveryStep, canceled, deleted_volumes, is_quorum, may_ignore_exclusions, restarted, unreadable_version,
+    waiting, write,
+};
 use crate::decide::plan;
 use crate::decide::step::{Decision, Step};
+use crate::decide::unsupported::is_too_old;
 use crate::decide::wait::Wait;
 use crate::facts::Facts;
 use crate::founding::Founding;
@@ -80,8 +84,13 @@ fn refusal(facts: &Facts, record: &Record) -> Option<String> {
     // Without a quorum no rolling update runs, so an outdated pod gets the spec's image only in the recovery.
     let mut current = facts.voter_pods().filter(|(_, pod)| has_quorum || !pod.outdated);
     let too_old = current.find_map(|(id, pod)| {
-        let version = pod.report().filter(|report| is_too_old_for(record, report))?.version.clone();
-        Some(Wait::ColdUpgradeNeeded { pods: vec![facts.name.pod(id)], version }.to_string())
+        let report = pod.report().filter(|report| may_ignore_exclusions(record, report))?;
+        let name = facts.name.pod(id);
+        Some(if is_too_old(report) {
+            Wait::ColdUpgradeNeeded { pods: vec![name], version: report.version.clone() }.to_string()
+        } else {
+            unreadable_version(&name, report)
+        })
     });
     too_old.or_else(|| deleted_volumes(facts, record))
 }

@@ -359,6 +359,27 @@ fn an_old_sidecar_refuses_exclusions_before_pods_stop_or_blocks_before_the_boots
 }
 
 #[test]
+fn a_sidecar_whose_version_cannot_be_read_is_not_trusted_with_exclusions() {
+    let leased = Exclusions { leased_keys: true, ..Exclusions::default() };
+    for version in ["", "v0.4.0", "1"] {
+        let obscure =
+            |world: &mut World| edit_all(&mut world.facts, |report| report.version = version.to_owned());
+        for (exclude, stage) in [(leased.clone(), Stage::Refused), (Exclusions::default(), Stage::Complete)] {
+            let mut world = rollback(Some(exclude));
+            obscure(&mut world);
+            assert_eq!(world.finish(), stage, "{version:?}");
+            let message = &world.record().message;
+            assert_eq!(message.contains("which cannot be read"), stage == Stage::Refused, "{message}");
+        }
+        let mut world = World::new(&ONE_LEFT);
+        world.facts.recovery.request.as_mut().unwrap().exclude = Some(leased.clone());
+        world.run(4);
+        obscure(&mut world);
+        assert!(world.blocked().contains("which cannot be read"), "{version:?}");
+    }
+}
+
+#[test]
 fn the_first_revision_is_the_floor_unless_the_clock_is_behind_the_data() {
     let now = 1_800_000_000_000_000;
     for (earlier, first) in [(0, now), (now - 1, now), (now, now + REVISION_STEP)] {
