@@ -2,16 +2,22 @@
 //!
 //! A pod keeps its wrapper until it is recreated, so the two can be of different releases. Fields are only added, and have defaults.
 
+mod metrics;
+
 use std::path::Path;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use serde::{Deserialize, Serialize};
+
+pub use self::metrics::{Cause, Comparisons, Metrics, WAIT_BOUNDS_MICROS, Waits};
 
 /// The size of all files together, in whole blocks and without their holes. A million files that have 20 GiB fit.
 pub const MAX_BYTES: u64 = 25 << 30;
 
 /// The variable that names the RaftCluster whose files these are. It is no flag, because a pinned sidecar image may not know it.
 pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
+/// It is `true` if another container mounts a persistent volume of the program. It is no flag, for the same reason.
+pub const SHARED_VOLUME_VARIABLE: &str = "OUTRIGGER_FILES_SHARED_VOLUME";
 /// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.
 pub const PRINT_COMMAND_VARIABLE: &str = "OUTRIGGER_PRINT_COMMAND";
 
@@ -40,7 +46,7 @@ pub struct Pass {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
-    /// The fencing token of the run. It is 0 on a standby, which reports only warnings.
+    /// The fencing token of the run. It is 0 on a standby, which reports nothing about the stored files.
     pub token: i64,
     /// The size of the stored files.
     pub bytes: u64,
@@ -58,6 +64,12 @@ pub struct Report {
     pub advice: Option<String>,
     /// The latest changes of the program's version, oldest first.
     pub upgrades: Vec<Upgrade>,
+    /// What this node lacks. Each is a sentence with its effect and its remedy. None costs data.
+    pub limitations: Vec<String>,
+    /// Why this wrapper stays out of the election: it could not serve the files. It is a sentence with its remedy.
+    pub unfit: Option<String>,
+    /// It is `None` for a wrapper without files.
+    pub metrics: Option<Metrics>,
 }
 
 /// The start of another version of the program than the previous run had.
