@@ -2,6 +2,7 @@
 
 mod init;
 pub(super) mod routes;
+mod shared;
 
 use outrigger_settings::files::Ignore;
 use serde_json::Value;
@@ -28,6 +29,8 @@ pub struct Files {
     pub routes: Vec<Route>,
     /// The init containers that run before each run of the program, in order.
     pub init_containers: Vec<String>,
+    /// Another container can change a persistent volume of the program, where the wrapper does not see it.
+    pub shares_volume: bool,
 }
 
 pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Files>, Invalid> {
@@ -50,10 +53,20 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
     }
     routes::check(spec, files, container).map_err(invalid(""))?;
     if files.gate_only == Some(true) {
+        if files.keep_dumpable == Some(true) {
+            let problem = "it needs the system call filter, which gateOnly turns off: remove one of the two";
+            return Err(invalid(".keepDumpable")(problem.to_owned()));
+        }
         routes::check_gate_only(spec).map_err(invalid(".gateOnly"))?;
     }
     let init_containers = init::deferred(cluster, files, container).map_err(invalid(".initContainers"))?;
-    Ok(Some(Files { spec: files.clone(), directory, routes: routes::routes(spec), init_containers }))
+    Ok(Some(Files {
+        spec: files.clone(),
+        directory,
+        routes: routes::routes(spec),
+        init_containers,
+        shares_volume: shared::shares_volume(&spec.template, container),
+    }))
 }
 
 /// Where the container mounts the volume.

@@ -183,6 +183,60 @@ fn gate_only_is_refused_where_a_client_would_have_no_gate() {
 }
 
 #[test]
+fn keep_dumpable_is_a_flag_that_is_refused_without_the_filter() {
+    let with = |keeps: bool| with_files(|spec| spec["singleton"]["files"]["keepDumpable"] = json!(keeps));
+    assert!(line(&container(&with(true))["command"]).contains(" --keep-dumpable "));
+    assert_eq!(container(&with(false)), container(&with_files(|_| {})));
+    let mut spec = with(true);
+    gate_only(&mut spec);
+    let error = validate(&cluster(spec)).unwrap_err()[0].to_string();
+    assert!(
+        error.starts_with("spec.singleton.files.keepDumpable: ") && error.contains("gateOnly"),
+        "{error}"
+    );
+}
+
+#[test]
+fn the_wrapper_is_told_only_if_another_running_container_can_change_a_persistent_volume_of_the_program() {
+    let mounting = |volume: &str, is_read_only: bool| json!({"name": "other", "volumeMounts": [{"name": volume, "mountPath": "/in", "readOnly": is_read_only}]});
+    let is_told = |mut source: Value, list: &str, other: Value| {
+        let spec = with_files(|spec| {
+            let pod = &mut spec["template"]["spec"];
+            source["name"] = json!("jobs");
+            pod["volumes"].as_array_mut().unwrap().extend([
+                source,
+                json!({"name": "alias", "persistentVolumeClaim": {"claimName": "queue"}}),
+                json!({"name": "unrelated", "persistentVolumeClaim": {"claimName": "logs"}}),
+            ]);
+            let mounts = pod["containers"][1]["volumeMounts"].as_array_mut().unwrap();
+            mounts.push(json!({"name": "jobs", "mountPath": "/jobs", "readOnly": true}));
+            pod["initContainers"] = json!([]);
+            pod[list].as_array_mut().unwrap().push(other);
+        });
+        let variable = json!({"name": "OUTRIGGER_FILES_SHARED_VOLUME", "value": "true"});
+        container(&spec)["env"].as_array().unwrap().contains(&variable)
+    };
+    let claim = || json!({"persistentVolumeClaim": {"claimName": "queue"}});
+    let mut sidecar = mounting("jobs", false);
+    sidecar["restartPolicy"] = json!("Always");
+    for (source, list, other, expected) in [
+        (claim(), "containers", mounting("jobs", false), true),
+        (claim(), "containers", mounting("alias", false), true),
+        (claim(), "initContainers", sidecar, true),
+        (json!({"nfs": {"server": "a", "path": "/"}}), "containers", mounting("jobs", false), true),
+        (claim(), "containers", mounting("jobs", true), false),
+        (claim(), "containers", mounting("unrelated", false), false),
+        (claim(), "initContainers", mounting("jobs", false), false),
+        (json!({"emptyDir": {}}), "containers", mounting("jobs", false), false),
+        (json!({"configMap": {"name": "a"}}), "containers", mounting("jobs", false), false),
+        (json!({}), "containers", mounting("jobs", false), false),
+    ] {
+        let case = format!("{source} {list} {other}");
+        assert_eq!(is_told(source, list, other), expected, "{case}");
+    }
+}
+
+#[test]
 fn a_direct_port_of_another_container_is_refused_only_if_that_reads_the_files() {
     let mut spec = with_files(local);
     spec["leaderService"]["ports"] = json!([{"port": 80}]);
