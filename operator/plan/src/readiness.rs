@@ -39,12 +39,14 @@ pub fn is_undecided(facts: &Facts) -> bool {
     active_standby(facts).is_none() && ready_pods(facts) == Some(1)
 }
 
-/// Whether the application works in a pod: it is ready, or it is running and may be a standby. Its replica counts too.
+/// Whether the application works in a pod: it is ready, or it is running and may be a standby. Its replica counts too, and so does a
+/// singleton's wrapper that could not take over.
 #[must_use]
 pub fn works(facts: &Facts, pod: PodId) -> bool {
     let may_be_standby = || active_standby(facts) == Some(true) && !facts.rollout.down.contains_key(&pod);
     facts.pods.get(&pod).is_some_and(|fact| fact.containers_ready || may_be_standby())
         && !replicas::is_unready(facts, pod)
+        && !facts.rollout.singleton.as_ref().is_some_and(|singleton| singleton.unfit.contains(&pod))
 }
 
 /// The pods with the current template in which the application does not work.

@@ -4,7 +4,7 @@
 //! A version is *proven* once it has run, passed its probes and stayed up. Its first run is a *trial*, during which the pods of the proven
 //! version are kept so that they can take over again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::ids::PodId;
@@ -19,6 +19,8 @@ pub struct Singleton {
     pub queue: Vec<Candidate>,
     /// The pods that have a version.
     pub pods: BTreeMap<PodId, Instance>,
+    /// The pods whose wrappers stay out of the election because they could not serve the files. Such a pod may be ready.
+    pub unfit: BTreeSet<PodId>,
     /// The version in the spec.
     pub wanted: String,
     /// How long a trial may take to become ready.

@@ -1,11 +1,13 @@
 //! Turns what the members report about `spec.singleton` into the plan's facts, `status.singleton` and conditions. Pure.
 
 pub mod files;
+mod latency;
+pub mod nodes;
 mod standbys;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
@@ -63,6 +65,7 @@ pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
     let mut singleton = Singleton {
         queue: queue.collect(),
         pods: pods.iter().filter_map(|(id, pod)| Some((*id, instance(pod, &wanted.name)?))).collect(),
+        unfit: BTreeSet::new(),
         wanted: wanted.version.clone(),
         deadline: wanted.progress_deadline,
         active_for: age(&status.started_at).unwrap_or_default(),
@@ -198,9 +201,13 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
     };
     Some(match status.state {
         Some(ProgramState::Ready) => return None,
-        None => "the program runs in no pod: there is no quorum, or no wrapper has joined the election; see `kubectl logs`"
-            .to_owned(),
-        Some(ProgramState::Starting) if status.files.as_ref().is_some_and(|files| files.blocked.is_some()) => {
+        None => {
+            let unknown = "there is no quorum, or no wrapper has joined the election; see `kubectl logs`";
+            format!("the program runs in no pod: {}", nodes::cause(status).as_deref().unwrap_or(unknown))
+        }
+        Some(ProgramState::Starting)
+            if status.files.as_ref().is_some_and(|files| files.blocked.is_some()) =>
+        {
             format!("the program is to run in {pod}, which waits for its files")
         }
         Some(ProgramState::Starting) => {

@@ -82,6 +82,7 @@ pub enum Reason {
     NotRestorable,
     OutOfMemory,
     PodOnly,
+    PodUnfit,
     PodsStarting,
     ProbesFailing,
     ProgramNotReady,

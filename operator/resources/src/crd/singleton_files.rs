@@ -59,6 +59,13 @@ pub struct FilesStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TimeSchema>")]
     pub stored_at: Option<Time>,
+    /// How long the program's output has waited for the files in about the last minute. Absent if there was no output. Small changes are shown only together with a change of the other figures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency: Option<LatencyStatus>,
+    /// When the operator last changed these figures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub updated_at: Option<Time>,
     /// Why the program has not started, or why its output is waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
@@ -71,6 +78,34 @@ pub struct FilesStatus {
     /// The latest changes of the program's version, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrades: Vec<UpgradeStatus>,
+    /// What the nodes of the pods lack, with the effect and the remedy. None of it costs data, or makes the cluster `Degraded`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limitations: Vec<PodsMessage>,
+    /// The pods that stay out of the election because they could not serve the files, with the reason and the remedy. The cluster is `Degraded`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfit: Vec<PodsMessage>,
+}
+
+/// The latency that storing the files adds to the program's responses and other output.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct LatencyStatus {
+    /// The share of the output that has waited at all, rounded up.
+    pub waited_percent: i32,
+    /// The mean wait of the output that has waited.
+    pub mean_microseconds: i64,
+    /// 99 % of all output has waited at most this long. It is the bound of a histogram's bucket, and absent beyond 30 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p99_microseconds: Option<i64>,
+}
+
+/// What the wrappers of one or more pods report alike.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct PodsMessage {
+    /// The names of the pods.
+    pub pods: Vec<String>,
+    /// What they report.
+    pub message: String,
 }
 
 /// The start of another version than the previous run had.

@@ -1,6 +1,6 @@
 //! Runs the whole plan against a model of the pods, their wrappers and the election, one second at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -119,6 +119,7 @@ impl World {
         let mut singleton = Singleton {
             queue: self.queue.iter().enumerate().map(candidate).collect(),
             pods: self.pods.iter().map(|(id, pod)| (*id, instance(pod))).collect(),
+            unfit: BTreeSet::new(),
             wanted: format!("{:?}", self.wanted),
             deadline: Duration::from_secs(DEADLINE),
             active_for: age,
@@ -193,6 +194,22 @@ fn a_good_version_costs_one_handover() {
         world.deploy(Version::Good(1), 100);
         assert_eq!(world.decision, Decision::Settled);
         assert!(world.outage <= 1, "{world:#?}");
+    }
+}
+
+#[test]
+fn an_update_stops_at_a_ready_standby_that_is_unfit_and_names_it() {
+    for wanted in [Version::Good(0), Version::Good(1)] {
+        let (leader, standby) = (PodId::main(0), PodId::main(1));
+        let mut world = World::new(2);
+        world.wanted = wanted;
+        world.pods.get_mut(&standby).unwrap().version = wanted;
+        world.queue.retain(|(pod, _)| *pod == leader);
+        let mut facts = world.facts();
+        facts.pods.get_mut(&leader).unwrap().outdated = true;
+        facts.rollout.singleton.as_mut().unwrap().unfit.insert(standby);
+        let stopped = Wait::RestartedNotReady { pods: vec![facts.name.pod(standby)] };
+        assert_eq!(plan(&facts), Decision::Wait(stopped), "{wanted:?}");
     }
 }
 

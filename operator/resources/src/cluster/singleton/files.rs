@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use outrigger_settings::files::{OWNER_VARIABLE, Report};
 
+use super::{latency, nodes};
 use crate::cluster::build::has_files;
 use crate::cluster::status::{Findings, Severity};
 use crate::crd::RaftCluster;
@@ -49,19 +50,26 @@ pub fn observe(
         return Some(if is_same_run {
             known
         } else {
-            FilesStatus { blocked: None, warnings: Vec::new(), advice: None, ..known }
+            FilesStatus { blocked: None, warnings: Vec::new(), advice: None, latency: None, ..known }
         });
     };
-    let Report { bytes, count, revision, stored_at, blocked, warnings, advice, upgrades, token: _ } = report;
+    let Report { bytes, count, revision, stored_at, blocked, warnings, advice, upgrades, metrics, .. } =
+        report;
     let mut files = FilesStatus { blocked, warnings, advice, ..previous.files.clone().unwrap_or_default() };
-    let is_due =
-        files.stored_at.as_ref().is_none_or(|shown| now.duration_since(shown.0).abs() >= FIGURES_EVERY);
+    let shown_since = files.updated_at.as_ref().or(files.stored_at.as_ref());
+    let is_due = shown_since.is_none_or(|since| now.duration_since(since.0).abs() >= FIGURES_EVERY);
+    let shown = files.clone();
     // A run that has not read the files yet reports no revision and no upgrades.
-    if revision > 0 && is_due {
+    if revision > 0 && (is_due || files.stored_at.is_none()) {
         files.bytes = bytes.cast_signed();
         files.count = count.cast_signed();
         files.revision = revision;
         files.stored_at = Timestamp::from_second(stored_at).ok().map(Time);
+    }
+    let measured = metrics.and_then(|metrics| latency::of(&metrics.recent_waits));
+    if files != shown || (is_due && latency::differs(shown.latency, measured)) {
+        files.latency = measured;
+        files.updated_at = Some(Time(now));
     }
     if !upgrades.is_empty() {
         files.upgrades = upgrades
@@ -90,6 +98,7 @@ pub(super) fn find(findings: &mut Findings, status: &SingletonStatus) {
         findings.degrade(Some(Verdict::yes(Reason::FilesBlocked, message)));
         findings.degrade_phase();
     }
+    nodes::find(findings, files);
     findings.degrade(
         (!files.warnings.is_empty()).then(|| Verdict::yes(Reason::FilesAtRisk, files.warnings.join("; "))),
     );
@@ -117,6 +126,9 @@ pub fn summary(files: &FilesStatus) -> String {
             time.0.strftime("%FT%TZ")
         )
     });
-    let notes = files.blocked.iter().chain(&files.warnings).chain(&files.advice);
+    let latency = files.latency.map(latency::in_words);
+    let (unfit, limitations) = (nodes::unfit_in_words(files), nodes::limitations_in_words(files));
+    let problems = files.blocked.iter().chain(&unfit).chain(&files.warnings);
+    let notes = latency.iter().chain(problems).chain(&files.advice).chain(&limitations);
     notes.fold(figures, |line, note| format!("{line}; {note}"))
 }

@@ -3,7 +3,7 @@
 use outrigger_plan::singleton::Singleton;
 use outrigger_proto::v1::{SingletonCandidate, SingletonResponse};
 
-use super::Observed;
+use super::{Observed, nodes};
 use crate::cluster::facts::Facts;
 use crate::cluster::ids::{ClusterName, Pool};
 use crate::cluster::status::{Findings, Severity};
@@ -51,7 +51,7 @@ pub(super) fn find(
         return;
     }
     let has_failed = status.trial.as_ref().is_some_and(|trial| trial.failure.is_some());
-    let cause = obstacle.unwrap_or_else(|| {
+    let cause = obstacle.or_else(|| nodes::cause(status)).unwrap_or_else(|| {
         if has_failed { "the new version has failed" } else { "no other pod has joined the election" }
             .to_owned()
     });

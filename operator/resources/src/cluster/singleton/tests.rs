@@ -245,3 +245,100 @@ fn blocked_files_and_a_failed_upgrade_are_in_the_conditions() {
     let [ready, _] = conditions(with("upgrades", upgrades), Decision::Wait(failed));
     assert!(ready.contains("revision 7 has those from before the handover"), "{ready}");
 }
+
+#[test]
+fn the_latency_changes_with_the_figures_or_clearly_and_at_most_every_15_seconds() {
+    let run =
+        SingletonStatus { pod: Some("orders-0".to_owned()), token: Some(5), ..SingletonStatus::default() };
+    let mut previous = run.clone();
+    // Returns the mean wait if the status must be written.
+    let mut observe = |revision: i64, wait_micros: Option<u64>, second: i64| {
+        let mut waits = outrigger_settings::files::Waits::default();
+        if let Some(micros) = wait_micros {
+            waits.add(Duration::from_micros(micros));
+        }
+        let report =
+            json!({"token": 5, "revision": revision, "storedAt": 1, "metrics": {"recentWaits": waits}});
+        let now = Timestamp::from_second(second).unwrap();
+        let files = files::observe(&run, &previous, Some(report.to_string().as_bytes()), now);
+        let is_written = files != previous.files;
+        previous.files = files;
+        is_written.then(|| previous.files.as_ref()?.latency.map(|latency| latency.mean_microseconds))
+    };
+    assert_eq!(observe(7, Some(2_000), 100), Some(Some(2_000)));
+    assert_eq!(observe(8, Some(90_000), 114), None);
+    assert_eq!(observe(8, Some(2_100), 115), Some(Some(2_100)));
+    assert_eq!(observe(8, Some(2_200), 130), None, "a small change alone is not written");
+    assert_eq!(observe(8, Some(90_000), 131), Some(Some(90_000)), "reads change no revision");
+    assert_eq!(observe(9, Some(90_000), 145), None);
+    assert_eq!(observe(9, None, 146), Some(None));
+    assert_eq!(observe(9, None, 9_000), None);
+}
+
+/// The reports of `orders-0` and the following pods. Null stands for a wrapper that does not respond.
+fn reports(all: &[serde_json::Value]) -> nodes::Reports {
+    let json = |report: &serde_json::Value| (!report.is_null()).then(|| report.to_string().into_bytes());
+    all.iter().enumerate().map(|(ordinal, report)| (format!("orders-{ordinal}"), json(report))).collect()
+}
+
+/// The conditions `Ready` and `Degraded` of a cluster whose members are healthy.
+fn conditions_with(singleton: &SingletonStatus) -> [String; 2] {
+    let now = Time(Timestamp::UNIX_EPOCH);
+    let context = Context { previous: &RaftClusterStatus::default(), generation: Some(1), now: &now };
+    let (facts, mut findings) = (healthy(3), Findings::default());
+    let mut status = status::draft(&facts, &Decision::Settled, &mut findings, context);
+    status.singleton = Some(singleton.clone());
+    find(&mut findings, &mut status, &facts, None);
+    findings.write(&mut status, context);
+    [READY, DEGRADED].map(|kind| condition(&status, kind))
+}
+
+fn serving() -> SingletonStatus {
+    serde_json::from_value(json!({"pod": "orders-0", "state": "Ready", "standbys": ["orders-1"]})).unwrap()
+}
+
+#[test]
+fn limitations_are_merged_outlast_a_failed_call_and_are_no_fault() {
+    let (mut status, mut facts) = (serving(), healthy(3));
+    nodes::observe(&mut status, &reports(&[json!({}), json!({})]), &mut facts);
+    assert_eq!(status, serving(), "an older wrapper reports none");
+
+    let (both, one) = (json!({"limitations": ["b", "a"]}), json!({"limitations": ["b"]}));
+    nodes::observe(&mut status, &reports(&[both, one.clone()]), &mut facts);
+    let summary = files::summary(status.files.as_ref().unwrap());
+    assert_eq!(summary, "none are stored yet; in orders-0, a; in orders-0, orders-1, b");
+    let [ready, degraded] = conditions_with(&status);
+    assert!(ready.starts_with("True") && degraded.starts_with("False"), "{ready} {degraded}");
+
+    let before = status.clone();
+    nodes::observe(&mut status, &reports(&[json!(null), one]), &mut facts);
+    assert_eq!(status, before);
+    nodes::observe(&mut status, &reports(&[json!({})]), &mut facts);
+    assert_eq!(status.files.unwrap().limitations, []);
+}
+
+#[test]
+fn an_unfit_pod_is_no_standby_and_is_named_with_its_reason_even_if_no_pod_leads() {
+    let mut facts = healthy(3);
+    facts.rollout.singleton = Some(Singleton::default());
+    let unfit = json!({"unfit": "no watches"});
+    let mut status = serving();
+    for of_standby in [unfit.clone(), json!(null)] {
+        nodes::observe(&mut status, &reports(&[json!({}), of_standby]), &mut facts);
+        assert_eq!(facts.rollout.singleton.as_ref().unwrap().unfit, BTreeSet::from([PodId::main(1)]));
+        let [ready, degraded] = conditions_with(&status);
+        assert!(
+            ready.starts_with("False NoStandby") && ready.ends_with("orders-1 cannot serve the files"),
+            "{ready}"
+        );
+        assert_eq!(degraded, "True PodUnfit: orders-1 cannot lead: no watches");
+    }
+    nodes::observe(&mut status, &reports(&[json!({}), json!({})]), &mut facts);
+    assert!(facts.rollout.singleton.as_ref().unwrap().unfit.is_empty());
+
+    let mut vacant = SingletonStatus::default();
+    nodes::observe(&mut vacant, &reports(&[unfit.clone(), unfit]), &mut facts);
+    let [ready, degraded] = conditions_with(&vacant);
+    assert!(ready.ends_with("runs in no pod: orders-0, orders-1 cannot serve the files"), "{ready}");
+    assert_eq!(degraded, "True PodUnfit: orders-0, orders-1 cannot lead: no watches");
+}

@@ -9,6 +9,7 @@ use outrigger_resources::cluster::facts::Facts;
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
 use outrigger_resources::cluster::plan::unsupported;
+use outrigger_resources::cluster::singleton::nodes::Reports;
 use outrigger_resources::cluster::singleton::{self, Observed};
 use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::singleton::{ProgramState, SingletonStatus};
@@ -45,18 +46,23 @@ pub(super) async fn observe(
     previous.token = previous.token.filter(|_| !facts.is_stopped());
     let observed = Observed { wanted, response, pods, previous, now: request.now.0 };
     let mut status = singleton::observe(&observed, facts);
-    status.files = match &wanted.files {
-        Some(_) => {
-            let report = ask_for_files(objects, clients, facts, status.pod.as_deref()).await;
-            singleton::files::observe(&status, &observed.previous, report.as_deref(), observed.now)
+    status.files = None;
+    if wanted.files.is_some() {
+        let mut reports = ask_wrappers(&observed, objects, clients, facts).await;
+        let report = |pod: &String| reports.get(pod).cloned().flatten();
+        let of_leader = status.pod.as_ref().and_then(report);
+        status.files =
+            singleton::files::observe(&status, &observed.previous, of_leader.as_deref(), observed.now);
+        if let Some(files) = &mut status.files {
+            for standby in &status.standbys {
+                singleton::files::add_warnings(files, standby, &report(standby).unwrap_or_default());
+            }
         }
-        None => None,
-    };
-    if let Some(files) = &mut status.files {
-        for standby in &status.standbys {
-            let report = ask_for_files(objects, clients, facts, Some(standby)).await;
-            singleton::files::add_warnings(files, standby, &report.unwrap_or_default());
+        // The pod that replaces a terminating one may run on another node.
+        for (id, _) in observed.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some()) {
+            reports.remove(&facts.name.pod(*id));
         }
+        singleton::nodes::observe(&mut status, &reports, facts);
     }
     // The StatefulSet of a deleted RaftCluster may not be gone yet.
     let set = objects.main.set.as_ref().filter(|set| is_ours(*set, &request.owner.uid, &request.wanted.name));
@@ -64,14 +70,27 @@ pub(super) async fn observe(
     Some(status)
 }
 
+/// Asks every wrapper for its report. An unfit one is no candidate, and its pod may not be ready.
+async fn ask_wrappers(
+    observed: &Observed<'_>,
+    objects: &Objects,
+    clients: Option<&AdminClients>,
+    facts: &Facts,
+) -> Reports {
+    let pods = Vec::from_iter(observed.pods.keys().copied().filter(|pod| !pod.is_arbiter()));
+    let calls = Vec::from_iter(pods.iter().map(|pod| ask_for_files(objects, clients, facts, *pod)));
+    let responses = futures::future::join_all(calls).await;
+    pods.into_iter().map(|pod| facts.name.pod(pod)).zip(responses).collect()
+}
+
 async fn ask_for_files(
     objects: &Objects,
     clients: Option<&AdminClients>,
     facts: &Facts,
-    pod: Option<&str>,
+    pod: PodId,
 ) -> Option<Vec<u8>> {
     // A member that has not responded in this reconcile would only delay it further.
-    let pod = facts.name.pod_id(pod?).filter(|pod| facts.report(*pod).is_some())?;
+    facts.report(pod)?;
     let at = Callee { pod: facts.name.pod(pod), address: objects.address(pod)? };
     let report = clients?.singleton_files(&at, facts.founding.cluster()?.get()).await;
     report
