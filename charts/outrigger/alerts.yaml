@@ -371,6 +371,47 @@ groups:
           summary: "The audit log of member {{ $labels.instance }} is missing lines of the class {{ $labels.class }}"
           description: "Audit fewer prefixes, or check what slows down the node's container logs."
           runbook: docs/operating/audit.md#dropped-lines
+      - alert: OutriggerSlowOutput
+        expr: |
+          histogram_quantile(0.99, rate(outrigger_singleton_output_wait_seconds_bucket[5m])) > 0.25
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The 99th percentile of the time that the singleton's output in {{ $labels.instance }} waits for its files is {{ $value | humanizeDuration }}"
+          description: "For advice about slow files, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+          runbook: docs/operating/troubleshooting.md#output-waits-long
+      - alert: OutriggerStandbyBehind
+        # An unfit pod has an alert of its own.
+        expr: |
+          outrigger_singleton_standby_lag_seconds > 60 unless outrigger_singleton_unfit == 1
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The files of the standby {{ $labels.instance }} are {{ $value | humanizeDuration }} behind"
+          description: "A failover would lose nothing, but would take longer. Check the pod's log, disk and CPU limit."
+          runbook: docs/operating/troubleshooting.md#a-standby-is-behind
+      - alert: OutriggerPodUnfit
+        expr: |
+          outrigger_singleton_unfit == 1
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pod {{ $labels.instance }} could not serve the singleton's files, so it cannot take over"
+          description: "For the cause and the remedy, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+          runbook: docs/operating/troubleshooting.md#a-pod-is-unfit
+      - alert: OutriggerFilesComparedInFull
+        expr: |
+          sum without (cause) (rate(outrigger_singleton_files_compared_bytes_total[5m])) > 100 * 1024 * 1024
+          unless on (namespace, raftcluster) outrigger:hibernated
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The wrapper in {{ $labels.instance }} reads {{ $value | humanize1024 }}B of files each second to find their changes"
+          description: "This costs CPU and latency, but no data. For advice, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+          runbook: docs/operating/troubleshooting.md#files-are-compared-in-full
       - alert: OutriggerMemberNotScraped
         expr: |
           up{container="outrigger-sidecar"} == 0

@@ -491,6 +491,70 @@ tests:
         eval_time: 17m
         exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
 
+  - name: OutriggerSlowOutput
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="firing", le="0.25"}', values: 0+90x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="firing", le="1.0"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="firing", le="+Inf"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="healthy", le="0.25"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="healthy", le="1.0"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="healthy", le="+Inf"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="brief", le="0.25"}', values: 0+100x12 1250+50x4}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="brief", le="1.0"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="brief", le="+Inf"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="hibernated", le="0.25"}', values: 0+90x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="hibernated", le="1.0"}', values: 0+100x17}
+      - {series: 'outrigger_singleton_output_wait_seconds_bucket{raftcluster="hibernated", le="+Inf"}', values: 0+100x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerSlowOutput", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerStandbyBehind
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_singleton_standby_lag_seconds{raftcluster="firing"}', values: 90+60x17}
+      - {series: 'outrigger_singleton_standby_lag_seconds{raftcluster="healthy"}', values: 1+0x17}
+      - {series: 'outrigger_singleton_standby_lag_seconds{raftcluster="brief"}', values: 1+0x12 90+0x4}
+      - {series: 'outrigger_singleton_standby_lag_seconds{raftcluster="unfit"}', values: 90+60x17}
+      - {series: 'outrigger_singleton_standby_lag_seconds{raftcluster="hibernated"}', values: 90+60x17}
+      - {series: 'outrigger_singleton_unfit{raftcluster="firing"}', values: 0+0x17}
+      - {series: 'outrigger_singleton_unfit{raftcluster="unfit"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerStandbyBehind", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerPodUnfit
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_singleton_unfit{raftcluster="firing"}', values: 1+0x17}
+      - {series: 'outrigger_singleton_unfit{raftcluster="healthy"}', values: 0+0x17}
+      - {series: 'outrigger_singleton_unfit{raftcluster="brief"}', values: 0+0x14 1+0x2}
+      - {series: 'outrigger_singleton_unfit{raftcluster="hibernated"}', values: 1+0x17}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x17}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerPodUnfit", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
+  - name: OutriggerFilesComparedInFull
+    interval: 1m
+    input_series:
+      - {series: 'outrigger_singleton_files_compared_bytes_total{raftcluster="firing", cause="mapped"}', values: 0+4000000000x40}
+      - {series: 'outrigger_singleton_files_compared_bytes_total{raftcluster="firing", cause="open"}', values: 0+4000000000x40}
+      - {series: 'outrigger_singleton_files_compared_bytes_total{raftcluster="healthy", cause="mapped"}', values: 0+4000000000x40}
+      - {series: 'outrigger_singleton_files_compared_bytes_total{raftcluster="brief", cause="new"}', values: 0+0x24 0+8000000000x15}
+      - {series: 'outrigger_singleton_files_compared_bytes_total{raftcluster="hibernated", cause="mapped"}', values: 0+8000000000x40}
+      - {series: 'outrigger_operator_condition_reason{name="hibernated", condition="QuorumLost", reason="Hibernated"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (raftcluster) (ALERTS{alertname="OutriggerFilesComparedInFull", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{raftcluster="firing"}', value: 1}]
+
   - name: OutriggerMemberNotScraped
     interval: 1m
     input_series:

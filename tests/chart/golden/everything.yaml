@@ -259,6 +259,66 @@ data:
           "targets": [
             {"refId": "A", "expr": "process_resident_memory_bytes{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}", "legendFormat": "{{pod}}"}
           ]
+        },
+        {"id": 24, "type": "row", "title": "Files of a singleton", "gridPos": {"x": 0, "y": 47, "w": 24, "h": 1}},
+        {
+          "id": 25, "type": "timeseries", "title": "Time that output waits", "gridPos": {"x": 0, "y": 48, "w": 8, "h": 8},
+          "description": "The latency that storing the files adds to the program's responses and other output.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "histogram_quantile(0.5, sum by (le) (rate(outrigger_singleton_output_wait_seconds_bucket{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval])))", "legendFormat": "Median"},
+            {"refId": "B", "expr": "histogram_quantile(0.99, sum by (le) (rate(outrigger_singleton_output_wait_seconds_bucket{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval])))", "legendFormat": "99th percentile"},
+            {"refId": "C", "expr": "max(outrigger_singleton_output_longest_wait_seconds{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Longest current wait"}
+          ]
+        },
+        {
+          "id": 26, "type": "timeseries", "title": "Cuts and pauses", "gridPos": {"x": 8, "y": 48, "w": 8, "h": 8},
+          "description": "A cut stores the files as they are at one moment. The program is paused for one only if its files keep changing.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "ops", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum(rate(outrigger_singleton_files_cuts_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval]))", "legendFormat": "Cuts"},
+            {"refId": "B", "expr": "sum(rate(outrigger_singleton_files_pauses_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval]))", "legendFormat": "Pauses"}
+          ]
+        },
+        {
+          "id": 27, "type": "timeseries", "title": "Stored changes", "gridPos": {"x": 16, "y": 48, "w": 8, "h": 8},
+          "description": "The changed bytes in the cuts.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "Bps", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum(rate(outrigger_singleton_files_cut_bytes_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval]))", "legendFormat": "Changed"}
+          ]
+        },
+        {
+          "id": 28, "type": "timeseries", "title": "Files compared in full", "gridPos": {"x": 0, "y": 56, "w": 8, "h": 8},
+          "description": "The bytes that the wrapper reads because it cannot tell where a file has changed, by cause.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "Bps", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum by (cause) (rate(outrigger_singleton_files_compared_bytes_total{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}[$__rate_interval]))", "legendFormat": "{{cause}}"}
+          ]
+        },
+        {
+          "id": 29, "type": "timeseries", "title": "Lag of the standbys", "gridPos": {"x": 8, "y": 56, "w": 8, "h": 8},
+          "description": "The time since each standby last knew that it had the latest stored files.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "s", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "outrigger_singleton_standby_lag_seconds{namespace=\"$namespace\", raftcluster=\"$raftcluster\"}", "legendFormat": "{{pod}}"}
+          ]
+        },
+        {
+          "id": 30, "type": "timeseries", "title": "Wrappers with a problem", "gridPos": {"x": 16, "y": 56, "w": 8, "h": 8},
+          "description": "An unfit pod stays out of the election. A blocked one cannot store or read the files.",
+          "datasource": {"type": "prometheus", "uid": "${datasource}"},
+          "fieldConfig": {"defaults": {"unit": "short", "min": 0}, "overrides": []},
+          "targets": [
+            {"refId": "A", "expr": "sum(outrigger_singleton_unfit{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Unfit"},
+            {"refId": "B", "expr": "sum(outrigger_singleton_files_blocked{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Blocked"},
+            {"refId": "C", "expr": "sum(1 - outrigger_singleton_wrapper_up{namespace=\"$namespace\", raftcluster=\"$raftcluster\"})", "legendFormat": "Not responding"}
+          ]
         }
       ]
     }
@@ -1207,6 +1267,51 @@ spec:
             description: "Audit fewer prefixes, or check what slows down the node's container logs."
             runbook: docs/operating/audit.md#dropped-lines
             runbook_url: https://wiki.example/outrigger/operating/audit.md#dropped-lines
+        - alert: OutriggerSlowOutput
+          expr: |
+            histogram_quantile(0.99, rate(outrigger_singleton_output_wait_seconds_bucket[5m])) > 0.25
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "The 99th percentile of the time that the singleton's output in {{ $labels.instance }} waits for its files is {{ $value | humanizeDuration }}"
+            description: "For advice about slow files, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#output-waits-long
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#output-waits-long
+        - alert: OutriggerStandbyBehind
+          # An unfit pod has an alert of its own.
+          expr: |
+            outrigger_singleton_standby_lag_seconds > 60 unless outrigger_singleton_unfit == 1
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: "The files of the standby {{ $labels.instance }} are {{ $value | humanizeDuration }} behind"
+            description: "A failover would lose nothing, but would take longer. Check the pod's log, disk and CPU limit."
+            runbook: docs/operating/troubleshooting.md#a-standby-is-behind
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-standby-is-behind
+        - alert: OutriggerPodUnfit
+          expr: |
+            outrigger_singleton_unfit == 1
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "The pod {{ $labels.instance }} could not serve the singleton's files, so it cannot take over"
+            description: "For the cause and the remedy, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#a-pod-is-unfit
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#a-pod-is-unfit
+        - alert: OutriggerFilesComparedInFull
+          expr: |
+            sum without (cause) (rate(outrigger_singleton_files_compared_bytes_total[5m])) > 100 * 1024 * 1024
+            unless on (namespace, raftcluster) outrigger:hibernated
+          for: 30m
+          labels: {severity: warning}
+          annotations:
+            summary: "The wrapper in {{ $labels.instance }} reads {{ $value | humanize1024 }}B of files each second to find their changes"
+            description: "This costs CPU and latency, but no data. For advice, run: kubectl outrigger status {{ $labels.raftcluster }} -n {{ $labels.namespace }}"
+            runbook: docs/operating/troubleshooting.md#files-are-compared-in-full
+            runbook_url: https://wiki.example/outrigger/operating/troubleshooting.md#files-are-compared-in-full
         - alert: OutriggerMemberNotScraped
           expr: |
             up{container="outrigger-sidecar"} == 0

@@ -10,6 +10,7 @@ pub mod http;
 mod metadata;
 mod metrics_page;
 pub(crate) mod refusals;
+mod wrapper;
 
 use std::time::Duration;
 

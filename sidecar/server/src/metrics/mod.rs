@@ -18,6 +18,7 @@ mod process;
 mod refresh;
 mod registry;
 mod watches;
+mod wrapper;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -41,6 +42,7 @@ pub use grpc::{GrpcMetrics, MethodMetrics};
 pub use peers::PeerFailures;
 pub use refresh::Facts;
 pub use watches::WatchMetrics;
+pub(crate) use wrapper::render_wrapper;
 
 /// One label.
 type One = [(&'static str, String); 1];

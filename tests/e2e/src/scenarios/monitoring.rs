@@ -14,6 +14,7 @@ use crate::writer::Writer;
 use crate::{Outcome, World, seen};
 
 const NAME: &str = "watched";
+const SINGLETON: &str = "with-files";
 /// The recording rule that has a series only for a hibernated cluster.
 const HIBERNATED: &str = "outrigger:hibernated";
 
@@ -34,8 +35,8 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         "{learners:?}"
     );
     seen("the PodMonitors find three voters and a learner, whose sidecars are init containers");
-    let queries = dashboard_has_data(&prometheus, &rendered.dashboard, kubectl.namespace()).await?;
     let singleton = create_singleton(kubectl).await?;
+    let queries = dashboard_has_data(&prometheus, &rendered.dashboard, kubectl.namespace()).await?;
     let selectors = rules_have_series(&prometheus, &rendered.rules).await?;
     kubectl.run(&["delete", "raftcluster", &singleton.name]).await?;
     let found =
@@ -75,7 +76,7 @@ async fn create(kubectl: &Kubectl) -> Result<Subject> {
     Subject::create(kubectl, NAME, &spec).await
 }
 
-/// The metrics of a singleton's files exist only while a cluster has such files.
+/// The metrics of a singleton's files exist only while a cluster has such files, and the lag only while it has a standby.
 async fn create_singleton(kubectl: &Kubectl) -> Result<Subject> {
     let container = json!({
         "name": "app", "image": HTTPD_IMAGE, "imagePullPolicy": "Never",
@@ -83,11 +84,11 @@ async fn create_singleton(kubectl: &Kubectl) -> Result<Subject> {
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     });
     let spec = json!({
-        "replicas": 1,
+        "replicas": 2, "arbiter": {},
         "singleton": {"container": "app", "files": {"volume": "data"}},
         "template": {"spec": {"containers": [container], "volumes": [{"name": "data", "emptyDir": {}}]}},
     });
-    Subject::create(kubectl, "with-files", &spec).await
+    Subject::create(kubectl, SINGLETON, &spec).await
 }
 
 /// Runs the queries of all variables and panels, and returns their number.
@@ -110,7 +111,7 @@ async fn dashboard_has_data(prometheus: &Prometheus, dashboard: &Value, namespac
     for (query, labels) in &queries {
         let query = query
             .replace("$namespace", namespace)
-            .replace("$raftcluster", NAME)
+            .replace("$raftcluster", if query.contains("outrigger_singleton_") { SINGLETON } else { NAME })
             .replace("$__rate_interval", "1m");
         for series in prometheus.until_found(&query).await? {
             ensure!(

@@ -58,6 +58,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         })
         .await?;
     ensure!(active_pod(&journal).await? == standby, "the program has left {standby}");
+    reports_waits(world, &journal, standby, leader).await?;
     kubectl.run(&["delete", "pod", standby, "--wait=false"]).await?;
     let (took, acknowledged) = takes_over(leader, service, &writers).await?;
     seen(&format!("{leader} has rejoined, takes over, and serves all {acknowledged} acknowledged rows"));
@@ -106,6 +107,30 @@ async fn takes_over(pod: &str, service: SocketAddr, writers: &Writers) -> Result
     let acknowledged = writers.after_progress().await?;
     ensure_kept("rows", &acknowledged, &rows_of(pod, service).await?)?;
     Ok((took, acknowledged.len()))
+}
+
+/// Checks the wrappers' metrics and the latency in the status, while clients write.
+async fn reports_waits(world: &World, journal: &Subject, leader: &str, standby: &str) -> Result<()> {
+    let sample = async |pod: &str, name: &str| {
+        let wget = ["exec", pod, "--", "/busybox", "wget", "-qO-", "http://127.0.0.1:2381/metrics"];
+        let page = journal.kubectl.run(&wget).await?;
+        let start = format!("outrigger_singleton_{name} ");
+        let value = page.lines().find_map(|line| line.strip_prefix(start.as_str()));
+        anyhow::Ok(value.with_context(|| format!("{pod} has no {start}"))?.parse::<f64>()?)
+    };
+    wait::until_ok("the wrappers' metrics, and the latency in the status", CHANGE, async || {
+        for name in ["is_leader", "output_wait_seconds_sum", "files_cut_bytes_total"] {
+            ensure!(sample(leader, name).await? > 0.0, "{name} is 0 in {leader}");
+        }
+        let lag = sample(standby, "standby_lag_seconds").await?;
+        ensure!(lag < 10.0, "{standby} is {lag} s behind");
+        let status = world.plugin(&journal.kubectl, &["status", &journal.name]).await?;
+        ensure!(status.contains("% of the output waits, for "), "{status}");
+        anyhow::Ok(())
+    })
+    .await?;
+    seen("the metrics and the status show how long the responses wait");
+    Ok(())
 }
 
 /// Waits for a response from `pod`, and returns its rows.

@@ -3,6 +3,7 @@
 //! A wrapper publishes its state in its election key, which any member can read. A directive goes to the wrapper's Unix socket instead,
 //! so that a client who may write keys cannot direct it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use outrigger_core::error::Refusal;
@@ -11,19 +12,16 @@ use outrigger_core::types::LeaseId;
 use outrigger_proto::v1::direct_singleton_request::Directive as WireDirective;
 use outrigger_proto::v1::{SingletonCandidate, SingletonFilesResponse, SingletonResponse};
 use outrigger_settings::singleton::{ACCEPTED, Directive, ELECTION, Phase, SOCKET};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::UnixStream;
 use tonic::Status;
 
 use crate::api::etcd::Holder;
 use crate::api::refusals::admin_status;
+use crate::api::wrapper;
 use crate::handle::inbox::NodeHandle;
 
 /// More than a cluster has pods, each with a second key that has not expired yet.
 const MAX_CANDIDATES: i64 = 128;
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// A report names a few files, each with a path of up to 4 KiB.
-const MAX_RESPONSE_BYTES: u64 = 256 << 10;
 
 /// The candidates, from a linearizable read.
 pub(super) async fn candidates(node: &NodeHandle) -> Result<SingletonResponse, Status> {
@@ -73,15 +71,7 @@ pub(super) async fn files() -> Result<SingletonFilesResponse, Status> {
 }
 
 async fn exchange(directive: Directive) -> Result<Vec<u8>, Status> {
-    let exchange = async {
-        let mut stream = UnixStream::connect(SOCKET).await?;
-        stream.write_all(&serde_json::to_vec(&directive)?).await?;
-        stream.shutdown().await?;
-        let mut response = Vec::new();
-        stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await.map(|_| response)
-    };
-    let response =
-        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let response = wrapper::exchange(Path::new(SOCKET), directive, TIMEOUT).await;
     response.map_err(|error| {
         Status::unavailable(format!("outrigger elect does not respond on {SOCKET}: {error}"))
     })

@@ -146,7 +146,7 @@ pub fn admin_routes(context: HttpContext, admin: AdminContext) -> Router {
 
 async fn metrics(State(shared): State<Shared>) -> Response {
     let context = &shared.context;
-    let text = metrics_page::render(&context.metrics, &context.member, &context.identity);
+    let text = metrics_page::render(&context.metrics, &context.member, &context.identity).await;
     ([(header::CONTENT_TYPE, metrics_page::OPENMETRICS)], text).into_response()
 }
 

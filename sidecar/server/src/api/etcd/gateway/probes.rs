@@ -87,7 +87,7 @@ pub(super) async fn serve(context: &ClientContext, head: &Parts, connection: Opt
     };
     let (path, parameters) = (head.uri.path(), Parameters::of(head));
     match (path, selected_checks(path, &parameters)) {
-        ("/metrics", _) => metrics(context, head),
+        ("/metrics", _) => metrics(context, head).await,
         ("/version" | "/health", _) | (_, Some(_)) if head.method != Method::GET => {
             Reply::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n").with(ALLOW, "GET")
         }
@@ -108,8 +108,8 @@ pub(super) async fn serve(context: &ClientContext, head: &Parts, connection: Opt
 }
 
 /// OpenMetrics for a scraper that asks for it, and otherwise the format of etcd.
-fn metrics(context: &ClientContext, head: &Parts) -> Reply {
-    let text = metrics_page::render(&context.metrics, &context.member, &context.identity);
+async fn metrics(context: &ClientContext, head: &Parts) -> Reply {
+    let text = metrics_page::render(&context.metrics, &context.member, &context.identity).await;
     let accepted = head.headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if accepted.contains("application/openmetrics-text") {
         return Reply::new(StatusCode::OK, metrics_page::OPENMETRICS, text);
