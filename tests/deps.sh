@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that a build or a test needs, when one is missing. With the argument `cluster`, those of the
-# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `docker`, `images`, `integration`, `prometheus`, `lint`, `mkfs`, `sqlite`, `venv`, `java` or `consumers`, the tools of those.
+# real Kubernetes cluster for tests too; with `chaos`, those of a private network; with `docker`, `images`, `integration`, `prometheus`, `lint`, `mkfs`, `sqlite`, `venv`, `java`, `consumers` or `daemons`, the tools of those.
 set -euo pipefail
 source "$(dirname "$0")/isolate.sh"
 missing=()
@@ -41,6 +41,12 @@ if [ "${1:-}" = consumers ]; then
   need ip iproute2
   need unshare util-linux
   compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
+fi
+# The servers themselves come from tests/debs.sh, because their packages would start services.
+if [ "${1:-}" = daemons ]; then
+  need unshare util-linux
+  need setpriv util-linux
+  compgen -G '/usr/lib/*/libgdbm.so.6' >/dev/null || missing+=(libgdbm6)
 fi
 if [ "${1:-}" = chaos ] || [ "${1:-}" = cluster ]; then
   need ip iproute2

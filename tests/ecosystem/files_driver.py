@@ -148,7 +148,8 @@ class Alone:
 def check_copy(site, program, directory, acknowledged, when):
     """The program must start alone on the directory, have the writes, and pass its own check."""
     # An export keeps the owners that the container saw.
-    run(["chown", "-hR", f"{os.getuid()}:{os.getgid()}", directory])
+    if not program.keeps_owners:
+        run(["chown", "-hR", f"{os.getuid()}:{os.getgid()}", directory])
     if program.has_port:
         alone = Alone(site, program, directory)
         assert_kept(acknowledged, alone.call(program.read), when)
@@ -168,6 +169,7 @@ def run_control(site, program, kills, seed):
             alone.kill()
             alone.start()
             assert_kept(dict(writers.acknowledged), alone.call(program.read), f"kill {number}")
+            until("the program's processes", lambda: program.check_processes(alone.pid(), ()) or True)
         writers.await_progress(rng, alone.assert_running)
         alone.kill()
     check_copy(site, program, alone.directory, dict(writers.acknowledged), "at the end")
@@ -197,6 +199,9 @@ class ProgramHosts(Hosts):
     def call(self, method, port):
         return patiently("the leader's program to answer", lambda: call(self.program, method, self.leader().ip, port))
 
+    def check_processes(self):
+        until("the processes of the leader's program", lambda: self.program.check_processes(self.leader().program_pid(), self.flags) or True)
+
 
 def run_faults(site, program, faults, seed, ports=(OUTER, INNER), flags=()):
     rng, began = random.Random(seed), time.monotonic()
@@ -205,6 +210,7 @@ def run_faults(site, program, faults, seed, ports=(OUTER, INNER), flags=()):
         hosts.call(program.prepare, OUTER)
         with contextlib.closing(Writers(program, [host.ip for host in hosts.all], ports, seed)) as writers:
             for number, fault in enumerate(faults, 1):
+                hosts.check_processes()
                 end_disturbance = hosts.disturb_standby(rng)
                 writers.await_progress(rng, hosts.assert_running)
                 end_disturbance()

@@ -52,6 +52,8 @@ class Program:
 
     container = CONTAINER
     has_port = True
+    # Whether the container's users are those of the machine, so that a copy of the directory already has the right owners.
+    keeps_owners = False
     # The pause of each writer, while no fault is near.
     pause_seconds = 0.1
 
@@ -87,6 +89,9 @@ class Program:
     def read(self, client):
         """All notes."""
         return client.json("GET", "/notes")
+
+    def check_processes(self, main, flags):
+        """Raises OSError while the processes below `main` are not in the state that the test is about. `flags` are the wrapper's."""
 
     def check_server(self, client, ip):
         """The program's own check, if it needs a running server."""

@@ -7,6 +7,8 @@ import shutil
 from pathlib import Path
 
 import pytest
+from election import needs_root
+from files_daemons import DAEMONS, KEEP_DUMPABLE, public_site_fixture  # noqa: F401
 from files_driver import Lost, call, patiently, run_control, run_faults
 from files_programs import PROGRAMS, PocketBase, PostgreSQL
 from processes import run, until
@@ -36,6 +38,25 @@ def test_the_control_loses_nothing_when_killed_on_its_own_disk(site, name):
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_loses_nothing_through_random_faults(site, name):
     run_faults(site, PROGRAMS[name](site), faults(random.Random(f"{SEED} {name}"), [*FAULTS, "revoke"]), SEED)
+
+
+@needs_root
+@pytest.mark.parametrize("name", DAEMONS)
+def test_the_control_of_a_daemon_that_drops_root_loses_nothing(public_site, name):
+    run_control(public_site, DAEMONS[name](public_site), STRIKES, SEED)
+
+
+@needs_root
+@pytest.mark.parametrize("name", DAEMONS)
+def test_a_daemon_that_drops_root_loses_nothing_through_random_faults(public_site, name):
+    run_faults(public_site, DAEMONS[name](public_site), faults(random.Random(f"{SEED} {name}"), [*FAULTS, "revoke"]), SEED)
+
+
+@needs_root
+@pytest.mark.parametrize("name", DAEMONS)
+def test_a_daemon_that_is_kept_dumpable_loses_nothing(public_site, name):
+    strikes = ["kill-host", "partition", "stop", "crash", "lose-directory"][:STRIKES]
+    run_faults(public_site, DAEMONS[name](public_site), strikes, SEED, flags=[KEEP_DUMPABLE])
 
 
 def test_without_the_filter_clients_of_the_gate_lose_nothing(site):
