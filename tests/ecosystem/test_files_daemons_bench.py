@@ -6,7 +6,15 @@ import time
 
 import pytest
 from election import needs_root
-from files_daemons import KEEP_DUMPABLE, USER, is_dumpable, public_site_fixture, root_container, status, workers  # noqa: F401
+from files_daemons import (  # noqa: F401
+    KEEP_DUMPABLE,
+    USER,
+    is_dumpable,
+    public_site_fixture,
+    root_container,
+    status,
+    workers,
+)
 from puppets import Client, puppet
 from singleton_files import Hosts
 from test_files_bench import ROUNDS
