@@ -123,7 +123,7 @@ test-memory: override FILTER += --test-threads=1
 test-memory: deps ## Run members in cgroups with memory limits (as root; DATA_MIB=n of values in LIMIT_MIB=n, with four times that on disk)
 	@$(call test-processes,memory)
 
-test-vm: ## Run the memory tests on cgroup v2, and cut the power under writes, in qemu (PARTS="memory ext4 xfs", CUTS=50, SEED=n)
+test-vm: ## Test the seccomp filter and memory limits, and cut the power under writes, in qemu (PARTS="filter-amd64 filter-arm64 memory ext4 xfs", CUTS=50, SEED=n)
 	@CARGO='$(CARGO)' bash tests/vm/run.sh $(PARTS)
 
 msrv: deps ## Check the shipped crates with the rust-version of Cargo.toml (needs micromamba)

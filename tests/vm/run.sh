@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests the release binary in emulated virtual machines (docs/internals/testing.md): tests/vm/run.sh [memory] [ext4] [xfs]
+# Runs tests in emulated virtual machines (docs/internals/testing.md): tests/vm/run.sh [filter-amd64] [filter-arm64] [memory] [ext4] [xfs]
 #
-# BIN names a directory with a prebuilt `outrigger`. FILTER selects memory tests. CUTS and SEED apply to the power cuts.
+# BIN names a directory with a prebuilt `outrigger`. FILTER selects memory and filter tests. CUTS and SEED apply to the power cuts.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/isolate.sh
@@ -9,16 +9,23 @@ fail() {
   echo "$1" >&2
   exit 2
 }
-(($#)) || set -- memory ext4 xfs
+(($#)) || set -- filter-amd64 filter-arm64 memory ext4 xfs
 cuts=${CUTS:-50}
 seed=${SEED:-$RANDOM}
 [[ $cuts =~ ^[1-9][0-9]*$ && $cuts -ge 2 ]] || fail "invalid CUTS \"$cuts\": expected at least 2, half for each filesystem"
 [[ $seed =~ ^(0|[1-9][0-9]{0,17})$ ]] || fail "invalid SEED \"$seed\": expected a number of up to 18 digits"
 for part in "$@"; do
-  [[ $part =~ ^(memory|ext4|xfs)$ ]] || fail "invalid part \"$part\": expected memory, ext4 or xfs"
+  [[ $part =~ ^(filter-amd64|filter-arm64|memory|ext4|xfs)$ ]] || fail "invalid part \"$part\": expected filter-amd64, filter-arm64, memory, ext4 or xfs"
 done
 bash tests/deps.sh
 [[ $(uname -m) == x86_64 ]] || fail "the guests run this machine's binaries, so it must be x86_64, not $(uname -m)"
+
+# The filter's tests need no release binary.
+others=()
+for part in "$@"; do
+  if [[ $part == filter-* ]]; then bash tests/vm/filter.sh "${part#filter-}"; else others+=("$part"); fi
+done
+((${#others[@]})) || exit 0
 
 [[ -n ${BIN:-} ]] || bash tests/release.sh outrigger
 built=$(${CARGO:-cargo} test --locked --workspace --no-run --test memory --test power --message-format json-render-diagnostics)
@@ -63,7 +70,7 @@ power() {
   if ((of_three)); then "${host[@]}" --cuts "$of_three" "$work"/disk{1..3}; fi
 }
 
-for part in "$@"; do
+for part in "${others[@]}"; do
   case $part in
   memory) memory ;;
   ext4) power ext4 $((cuts - cuts / 2)) "$seed" ;;
