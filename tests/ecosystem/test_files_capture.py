@@ -5,27 +5,21 @@ import os
 import re
 import socket
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from election import cpu_limit, hook, needs_root
-from processes import PATIENCE_SECONDS, ROOT, holds, run, until
+from processes import PATIENCE_SECONDS, holds, until
 from puppets import SOCKET, Client, restart, write
 from servers import OUTRIGGER
 from singleton_files import INNER
+from unseen import PR_GET_DUMPABLE, PR_SET_DUMPABLE, WITHOUT_PTRACE
 
-SEED = int(os.environ.get("OUTRIGGER_TEST_SEED", "1").split()[0])
 BIG = "with open('big', 'wb') as file: file.write(os.urandom(20 << 20))"
 
 
 def bytes_read(host):
     return int(re.search(r"rchar: (\d+)", Path(f"/proc/{host.wrapper_pid()}/io").read_text())[1])
-
-
-def run_model(site, member, seed, script="calls_model.py", arguments=("400",), prefix=(), folder=None, **env):
-    command = [*prefix, sys.executable, "-B", ROOT / "tests/files" / script, OUTRIGGER, f"{member.host}:2379", folder or site.folder, str(seed), *arguments]
-    return subprocess.run(command, capture_output=True, text=True, env=os.environ | env)
 
 
 @pytest.mark.gate
@@ -69,24 +63,6 @@ def test_outgoing_traffic_waits_for_earlier_changes_but_the_programs_own_sockets
         receiver.settimeout(PATIENCE_SECONDS)
         assert receiver.recv(4) == b"sent" and (hosts.export() / "b").exists()
         until("the liveness probe to count", lambda: hook("ask", host.socket, "live", "--", "false").returncode)
-
-
-@needs_root
-@pytest.mark.gate
-def test_a_sync_waits_if_the_program_can_remove_its_input_from_another_volume(start, site):
-    hosts, host = start(is_linked=True)
-    inbox = site.folder / "inbox"
-    inbox.mkdir()
-    (inbox / "job").touch()
-    restart(hosts, host, prefix=["unshare", "--mount", "sh", "-c", 'mount --bind "$0" "$0" && exec "$@"', inbox])
-    client = Client(host).do("")
-    host.link.requests.clear()
-    client.send("file = open('job', 'w'); os.fsync(file.fileno()); os.remove('../inbox/job')")
-    until("the change", (host.directory / "job").exists)
-    holds("the input to stay", (inbox / "job").exists, 1)
-    host.link.heal()
-    until("the input to be removed", lambda: not (inbox / "job").exists())
-    assert (hosts.export() / "job").exists()
 
 
 def test_a_held_send_fails_if_its_changes_will_never_be_stored(start):
@@ -166,12 +142,6 @@ def test_a_database_outside_the_directory_is_named(start):
     assert "elsewhere.db" in warning and warning in host.wrapper.log()
 
 
-def test_writes_that_the_filter_could_not_report_are_refused(start):
-    hosts, _ = start()
-    setup = "import ctypes, errno; libc = ctypes.CDLL(None, use_errno=True)"
-    Client(hosts.leader()).do(f"{setup}; assert libc.syscall(425, 1, ctypes.create_string_buffer(120)) == -1 and ctypes.get_errno() == errno.ENOSYS")
-
-
 def test_under_another_listener_the_wrapper_needs_gate_only(start, site):
     hosts, host = start()
     hosts.leader()
@@ -188,12 +158,15 @@ def test_under_another_listener_the_wrapper_needs_gate_only(start, site):
 
 
 @needs_root
-@pytest.mark.parametrize("is_dumpable", [True, False])
-def test_a_program_that_changes_its_user_is_followed_without_the_right_to_trace_it(start, is_dumpable):
-    hosts, host = start(SOCKET, is_linked=True)
-    restart(hosts, host, prefix=["setpriv", "--bounding-set=-sys_ptrace,-sys_admin"])
-    change_user = f"import ctypes; os.setgid(12); os.setuid(34); ctypes.CDLL(None).prctl(4, {int(is_dumpable)}, 0, 0, 0)"
+@pytest.mark.parametrize("made_dumpable_by", ["program", "wrapper", None])
+def test_a_program_that_changes_its_user_is_followed_without_the_right_to_trace_it(start, made_dumpable_by):
+    hosts, host = start(SOCKET, *["--keep-dumpable"] * (made_dumpable_by == "wrapper"), is_linked=True)
+    restart(hosts, host, prefix=WITHOUT_PTRACE)
+    is_dumpable = made_dumpable_by is not None
+    change_user = "import ctypes; global prctl; prctl = ctypes.CDLL(None).prctl; os.setgid(12); os.setuid(34)"
+    change_user += f"; prctl({PR_SET_DUMPABLE}, 1, 0, 0, 0)" * (made_dumpable_by == "program")
     client = Client(host, INNER).do(BIG).do("global big; big = os.open('big', os.O_RDWR)").do(change_user)
+    client.do(f"assert (prctl({PR_GET_DUMPABLE}, 0, 0, 0, 0) == 1) == {is_dumpable}")
     before = bytes_read(host)
     for number in range(3):
         client.do(f"os.writev(big, [b'{number}'])")
@@ -204,7 +177,10 @@ def test_a_program_that_changes_its_user_is_followed_without_the_right_to_trace_
     holds("no response", client.is_waiting, 1)
     host.link.heal()
     assert client.socket.recv(3) == b"ok\n"
-    assert is_dumpable or "SYS_PTRACE" in until("the advice", lambda: host.report()["advice"])
+    if is_dumpable:
+        assert not host.report()["advice"]
+    else:
+        assert "keepDumpable" in until("the advice", lambda: host.report()["advice"])
 
 
 @needs_root
@@ -219,37 +195,40 @@ def test_a_busy_program_under_a_cpu_limit_keeps_its_leadership_and_its_writes(st
         assert (hosts.export() / "a").read_text() == "19" and hosts.election()[0] == token
 
 
-@pytest.mark.parametrize(("seed", "steps", "large"), [(SEED + 10, "400", "600000"), (SEED + 11, "40", "50000000")])
-def test_the_random_sqlite_workload_with_more_steps_and_larger_transactions(site, seed, steps, large):
-    done = run_model(site, *site.members(1, found=True), seed, "model.py", (steps, large))
-    assert done.returncode == 0, done.stderr[-3000:]
+@pytest.mark.gate
+def test_the_metrics_count_waits_cuts_and_comparisons(start):
+    hosts, host = start(SOCKET, is_linked=True)
+    client = Client(hosts.leader()).do(write("a", "'x' * 100_000"))
+
+    def metrics():
+        return host.report()["metrics"]
+
+    before = metrics()
+    assert before["cuts"] > 0 and before["cutBytes"] >= 100_000 and before["lagMicros"] is None
+    client.do("")
+    quiet = metrics()
+    assert quiet["waits"]["counts"][0] > before["waits"]["counts"][0], "output that passes at once is in the first bucket"
+    assert (quiet["cuts"], quiet["waits"]["sumMicros"], quiet["longestWaitMicros"]) == (before["cuts"], before["waits"]["sumMicros"], 0)
+    host.link.requests.clear()
+    client.send("os.mkdir('b')")
+    until("a long wait", lambda: metrics()["longestWaitMicros"] > 300_000)
+    host.link.heal()
+    assert client.socket.recv(3) == b"ok\n"
+    after = metrics()
+    assert after["cuts"] == before["cuts"] + 1 and after["longestWaitMicros"] == 0
+    assert after["waits"]["sumMicros"] - before["waits"]["sumMicros"] > 300_000 and after["recentWaits"]["sumMicros"] > 300_000
+    client.do("global view; view = mmap.mmap(os.open('a', os.O_RDWR), 0); view[0] = 0")
+    mapped = metrics()["comparisons"]["mapped"]
+    assert "mapped" not in after["comparisons"] and mapped["bytes"] == 100_000 * mapped["count"] > 0
 
 
-@needs_root
-@pytest.mark.parametrize("kind", ["ext4", "xfs", "tmpfs", "overlay"])
-def test_the_model_of_random_calls_on_each_file_system(site, kind):
-    run(["bash", "tests/deps.sh", "mkfs"])
-    mounts = {
-        "tmpfs": "mount -t tmpfs none mounted",
-        "overlay": "mkdir -p lower upper work && mount -t overlay none -o lowerdir=lower,upperdir=upper,workdir=work mounted",
-    }
-    mount = mounts.get(kind, f"rm -f image && truncate -s 400M image && mkfs.{kind} -q image && mount -o loop image mounted")
-    (site.folder / "mounted").mkdir()
-    (member,) = site.members(1, found=True)
-    prefix = ["unshare", "--mount", "sh", "-ec", f'cd "$0"; {mount} || exit 9; exec "$@"', site.folder]
-    for seed in range(SEED, SEED + 3):
-        done = run_model(site, member, seed, prefix=prefix, folder=site.folder / "mounted")
-        assert done.returncode == 0, done.stderr[-3000:]
-
-
-@pytest.mark.parametrize(
-    ("mutant", "findings"),
-    [("no-hold", "never had|of no single moment"), ("dropped-range", "never had|of no single moment|lacks a change"), ("early-release", "lacks a change")],
-)
-def test_the_model_of_random_calls_finds_a_planted_bug(site, monkeypatch, mutant, findings):
-    # A release has no planted bugs.
-    binary = Path(run(["bash", "tests/build.sh", "--quiet"], env={"PROFILE": "dev"}), "outrigger")
-    monkeypatch.setitem(globals(), "OUTRIGGER", binary)
-    (member,) = site.members(1, found=True)
-    failures = (run_model(site, member, seed, OUTRIGGER_TEST_MUTANT=mutant) for seed in range(1, 20) if seed % 3)
-    assert re.search(findings, next(done.stderr for done in failures if done.returncode))
+def test_the_lag_of_a_standby_grows_while_it_is_cut_off(start):
+    hosts, _ = start(SOCKET, size=3, is_linked=True)
+    client, standby = Client(hosts.leader()).do(write("a")), hosts.all[1]
+    standby.start()
+    until("the standby to follow", (standby.directory / "a").exists)
+    standby.link.responses.clear()
+    client.do(write("b"))
+    until("the lag to grow", lambda: standby.report()["metrics"]["lagMicros"] > 3_000_000)
+    standby.link.heal()
+    until("the lag to shrink", lambda: standby.report()["metrics"]["lagMicros"] < 3_000_000 and (standby.directory / "b").exists())

@@ -1,5 +1,8 @@
 """Commands that use a singleton's files without being its program: init containers, and those of `kubectl outrigger exec`."""
 
+import select
+import shlex
+import socket
 import subprocess
 import sys
 
@@ -22,6 +25,10 @@ def init_container(host, name, script):
 
 def command(host, script):
     return subprocess.run(guest(host, script), capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+
+
+def python_command(host, code):
+    return host.site.start("command", guest(host, shlex.join([sys.executable, "-B", "-c", code])))
 
 
 def stored(hosts):
@@ -98,6 +105,34 @@ def test_a_command_succeeds_only_once_its_changes_are_stored(start):
     holds("the command to wait", waiting.is_running, 1)
     host.kill()
     assert waiting.child.wait(PATIENCE_SECONDS) == 1 and "may be missing or partial" in waiting.log()
+
+
+def test_what_a_command_writes_through_a_mapping_is_stored_while_it_runs_and_when_it_exits(start):
+    hosts, host = start(SOCKET)
+    client = Client(hosts.leader()).do(write("mapped", "'...'"))
+    code = "import mmap, os; view = mmap.mmap(os.open('mapped', os.O_RDWR), 0)\nfor at in range(3): view[at] = ord(input())"
+    running = python_command(host, code)
+    for letter, expected in [("a", "a.."), ("b", "ab.")]:
+        print(letter, file=running.child.stdin, flush=True)
+        until("the change", lambda expected=expected: (host.directory / "mapped").read_text() == expected)
+        client.do("")
+        assert stored(hosts) == {"mapped": expected}
+    print("c", file=running.child.stdin, flush=True)
+    assert running.child.wait(PATIENCE_SECONDS) == 0 and stored(hosts) == {"mapped": "abc"}
+
+
+def test_a_send_of_a_command_waits_for_its_changes(start):
+    hosts, host = start(SOCKET, is_linked=True)
+    Client(hosts.leader()).do("")
+    with socket.socket(type=socket.SOCK_DGRAM) as peer:
+        peer.bind((host.ip, 0))
+        peer.settimeout(PATIENCE_SECONDS)
+        host.link.requests.clear()
+        python_command(host, f"import os, socket; os.mknod('job'); socket.socket(type=socket.SOCK_DGRAM).sendto(b'done', {peer.getsockname()!r})")
+        until("the change", (host.directory / "job").exists)
+        holds("no output", lambda: not select.select([peer], [], [], 0)[0], 0.5)
+        host.link.heal()
+        assert peer.recv(4) == b"done" and stored(hosts) == {"job": ""}
 
 
 def test_a_command_runs_only_beside_the_program_and_another_change_is_reported(start):

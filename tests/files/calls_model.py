@@ -2,6 +2,7 @@
 
 A revision must be the directory as it was at one moment. The revision that is read after some output has arrived must be of a moment
 after that output was sent. A standby that is disturbed all the time must take over with the last one.
+OUTRIGGER_TEST_FAILING_OBSERVATIONS is passed to the leader only.
 The gate and the program listen on the endpoint's loopback address. It needs only the standard library,
 because `make test` runs it.
 """
@@ -10,22 +11,26 @@ import contextlib
 import http.client
 import json
 import math
+import os
 import select
 import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from pathlib import Path
 
 import calls
+import unseen
 from standby import Standby
 
 TIMEOUT_SECONDS = 120
 # Output that is released before its cut is stored then arrives while the cluster still lacks that cut.
 REQUEST_DELAY_SECONDS = 0.003
 MESSAGE_BYTES = 20
+FAULTS = "OUTRIGGER_TEST_FAILING_OBSERVATIONS"
 
 Intervals = list[tuple[float, float]]
 
@@ -52,6 +57,25 @@ def slow_link(host: str, endpoint: str) -> str:
     return f"{host}:{server.getsockname()[1]}"
 
 
+class Outbox:
+    """Where the program leaves messages outside its directory."""
+
+    def __init__(self, path: Path, is_used: bool) -> None:
+        path.mkdir()
+        (path / "journal").touch()
+        self.path, self.latest = path, 0
+        # A change in a tmpfs is lost with its node, so it need not wait.
+        self.is_output = is_used and subprocess.check_output(["stat", "--file-system", "--format=%T", path]).strip() != b"tmpfs"
+
+    def arrivals(self) -> list[int]:
+        if not self.is_output:
+            return []
+        messages = [(self.path / "journal").read_text()[-MESSAGE_BYTES:], *os.listdir(self.path)]
+        times = [int(message) for message in messages if message.isdigit() and int(message) > self.latest]
+        self.latest = max(times, default=self.latest)
+        return times
+
+
 def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> tuple[int, dict[int, int]]:
     """Returns the revision before the first call, and for later ones the latest time at which output was sent that had arrived by then."""
     # The address is this test's own, and these ports are below the ephemeral ones.
@@ -64,11 +88,18 @@ def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> t
 
     program = [sys.executable, "-B", Path(calls.__file__).resolve(), root, folder, str(seed), str(count), host, str(port)]
     flags = [f"--endpoint={slow_link(host, endpoint)}", "--ttl=60", f"--files={root}", f"--gate={host}:{port + 2}:{port + 1}"]
+    scenario, leaders_environment = calls.scenario(seed), dict(os.environ)
+    os.environ.pop(FAULTS, None)
+    outbox = Outbox(folder / "outbox", "outbox" in scenario)
     with contextlib.ExitStack() as stack:
+        # The folder's path may be too long for a socket.
+        hooks = Path(stack.enter_context(tempfile.TemporaryDirectory()), "hooks.socket")
+        flags += ["--gate-only"] * ("gate-only" in scenario) + [f"--socket={hooks}"] * ("command" in scenario)
+        prefix = unseen.WITHOUT_PTRACE if "opaque" in scenario else []
         server, datagrams = stack.enter_context(socket.create_server((host, port))), stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
         datagrams.bind((host, port))
         server.settimeout(TIMEOUT_SECONDS)
-        wrapper = stack.enter_context(subprocess.Popen([outrigger, "elect", f"calls-{seed}", *flags, "--", *program]))
+        wrapper = stack.enter_context(subprocess.Popen([*prefix, outrigger, "elect", f"calls-{seed}", *flags, "--", *program], env=leaders_environment))
         stack.callback(wrapper.kill)
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while (gated := stack.enter_context(socket.socket())).connect_ex((host, port + 2)):
@@ -78,17 +109,22 @@ def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> t
         first, sent = revision(), {}
         standby = stack.enter_context(contextlib.closing(Standby(outrigger, endpoint, f"calls-{seed}", folder, seed)))
         gated.sendall(b"!")
-        outsider = stack.enter_context(subprocess.Popen([*program, str(calls.OUTSIDER)]))
-        stack.callback(outsider.kill)
+        commands = [[*program, str(calls.OUTSIDER)]]
+        commands += [[outrigger, "elect-hook", "guest", hooks, "--", *program, str(calls.PROCESS)]] * ("command" in scenario)
+        others = [stack.enter_context(subprocess.Popen(command)) for command in commands]
+        for other in others:
+            stack.callback(other.kill)
         sources, asked_at = [gated, stack.enter_context(server.accept()[0]), datagrams], math.inf
         while max(sent.values(), default=0) < asked_at:
             assert wrapper.poll() is None and time.monotonic() < deadline, "the program did not finish"
             if asked_at == math.inf and all((folder / f"times-{actor}").exists() for actor in range(calls.ACTORS)):
                 asked_at = time.monotonic_ns()
                 gated.sendall(b"!")
-            if times := [int(source.recv(MESSAGE_BYTES, socket.MSG_WAITALL)) for source in select.select(sources, [], [], 0.05)[0]]:
+            ready = select.select(sources, [], [], 0.001 if outbox.is_output else 0.05)[0]
+            if times := [int(source.recv(MESSAGE_BYTES, socket.MSG_WAITALL)) for source in ready] + outbox.arrivals():
                 current = revision()
                 sent[current] = max(*times, sent.get(current, 0))
+        assert not any(other.wait(TIMEOUT_SECONDS) for other in others), "an actor outside the program has failed"
         wrapper.kill()
         wrapper.wait()
         standby.take_over()
@@ -98,7 +134,7 @@ def run(outrigger: str, endpoint: str, folder: Path, seed: int, count: int) -> t
 def moments(folder: Path, seed: int, count: int) -> list[dict[str, Intervals]]:
     """For each actor, when it may have had each of its states: from the beginning of one call to the end of the next."""
     root = folder / "replay"
-    calls.prepare(root)
+    calls.prepare(root, seed)
     found = []
     for number in range(calls.ACTORS):
         actor, times = calls.Actor(root, seed, number), json.loads((folder / f"times-{number}").read_text())
@@ -122,6 +158,8 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
         subprocess.run([outrigger, f"--endpoint={endpoint}", "--timeout=60s", *words], check=True, capture_output=True)
         prepared = export / "shared"
         assert prepared.exists() and prepared.stat().st_size, f"seed {seed}: revision {revision} lacks a change that preceded the first output"
+        if "slots" in calls.scenario(seed):
+            assert unseen.has_job(export / "slots"), f"seed {seed}: revision {revision} has the job in neither slot, a state that the file never had"
         possible: Intervals = [(earliest, math.inf)]
         for actor, known in enumerate(states):
             own = known.get(calls.digest(export, actor))
@@ -134,6 +172,8 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
         shutil.rmtree(export)
     for actor in range(calls.ACTORS):
         assert calls.digest(folder / "standby", actor) == calls.digest(folder / "directory", actor), f"seed {seed}: the standby has other files"
+    if "slots" in calls.scenario(seed):
+        assert (folder / "standby/slots").read_bytes() == (folder / "directory/slots").read_bytes(), f"seed {seed}: the standby has other slots"
     assert max(sent) - first > 3, "the calls were stored in too few cuts to prove anything"
     print(f"seed {seed}: {max(sent) - first + 1} revisions")
 

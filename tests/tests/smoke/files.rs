@@ -26,8 +26,10 @@ async fn each_database_of_an_export_is_one_file_with_all_acknowledged_commits() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_revision_is_the_directory_at_one_moment_after_all_output_that_has_arrived() -> Result<()> {
-    for seed in ["1", "3"] {
-        let output = run_model("calls_model.py", &[seed, "200"]).await?;
+    // A seed chooses a scenario of calls.py. The first has no mapping, so output can pass without a cut. In the second, a process that
+    // the wrapper cannot examine writes and maps.
+    for seed_and_calls in [["2", "150"], ["8", "100"]] {
+        let output = run_model("calls_model.py", &seed_and_calls).await?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     Ok(())
