@@ -3,6 +3,7 @@
 mod explore;
 mod floor;
 mod holds;
+mod ledger;
 mod locks;
 mod routing;
 
@@ -22,4 +23,4 @@ pub struct Search {
 }
 
 /// All searches.
-pub const ALL: [Search; 4] = [floor::SEARCH, holds::SEARCH, locks::SEARCH, routing::SEARCH];
+pub const ALL: [Search; 5] = [floor::SEARCH, holds::SEARCH, ledger::SEARCH, locks::SEARCH, routing::SEARCH];
