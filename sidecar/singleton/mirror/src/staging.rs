@@ -4,20 +4,21 @@
 //! been verified. Writing through that link causes no event in the file's own directory, so every such event is another process's.
 //! No stored name is used as a path before the state has been verified.
 
+mod calls;
 mod place;
 mod update;
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{
-    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink,
-};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use outrigger_capture::{DirectoryError, FileSpool, OWN, Scope, held_files, inode_of, sqlite, swap_within};
+use outrigger_capture::{
+    Directory, DirectoryError, FileSpool, OWN, Scope, held_files, inode_of, sqlite, swap_within,
+};
 use outrigger_files::{
     BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Inode, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
 };
@@ -29,6 +30,8 @@ pub(crate) use self::place::Placement;
 #[derive(Debug)]
 pub struct Staging {
     directory: PathBuf,
+    /// Where its files are, and the handle that this path may lead through.
+    files: (PathBuf, Option<File>),
     current: Option<(u64, File)>,
     hashes: Hashes,
     /// The files below this number are in the directory already.
@@ -49,15 +52,15 @@ impl Staging {
     /// If it cannot be written.
     pub fn within(root: &Path, loader: &mut Loader) -> Result<Self, DirectoryError> {
         let directory = root.join(OWN).join("tmp");
+        Directory::ensure(&root.join(OWN)).map_err(DirectoryError::io(&directory))?;
         // A crash can leave files there.
-        fs::remove_dir_all(&directory).unwrap_or_default();
-        let created = fs::create_dir_all(root.join(OWN))
-            .and_then(|()| DirBuilder::new().mode(0o700).create(&directory));
-        created.map_err(DirectoryError::io(&directory))?;
-        swap_within(&directory);
+        Directory::remove_all(&directory).unwrap_or_default();
+        let (files, handle) = calls::create_private(&directory).map_err(DirectoryError::io(&directory))?;
+        swap_within(&files);
         Ok(Self {
-            spool: FileSpool::new(directory.clone()),
+            spool: FileSpool::new(files.clone()),
             directory,
+            files: (files, handle),
             current: None,
             hashes: loader.take_hashes(),
             first_new: loader.first_new(),
@@ -104,15 +107,18 @@ impl Staging {
             let path = root.join(path);
             let parent = path.parent().unwrap_or(root);
             // A symbolic link could lead to a file outside the directory, and so could a further hard link.
-            if parent != real_parent && !parent.canonicalize().is_ok_and(|real| real == parent) {
+            if parent != real_parent
+                && !Directory::on_file(parent, Path::canonicalize).is_ok_and(|real| real == parent)
+            {
                 return false;
             }
             real_parent = parent.to_owned();
-            path.symlink_metadata().is_ok_and(|found| {
+            Directory::status_of(&path).is_ok_and(|found| {
                 found.is_file()
+                    && !calls::is_foreign(&found)
                     && found.nlink() <= entry.names.len() as u64
                     && !self.held.contains(&inode_of(&found))
-            }) && fs::hard_link(&path, self.path(entry.file)).is_ok()
+            }) && calls::link(&path, &self.path(entry.file)).is_ok()
         };
         for (file, entry) in loaded.tree.entries().range(..self.first_new) {
             if entry.kind() == Kind::File && !loaded.names.path(file).is_some_and(|path| adopt(&entry, path))
@@ -192,7 +198,8 @@ impl Staging {
     }
 
     fn path(&self, file: u64) -> PathBuf {
-        self.directory.join(file.to_string())
+        let (files, _) = &self.files;
+        files.join(file.to_string())
     }
 
     fn open(&mut self, number: u64) -> io::Result<&File> {
@@ -207,11 +214,15 @@ impl Staging {
             .truncate(false)
             .mode(0o600)
             .custom_flags(libc::O_NOFOLLOW);
-        let file = match options.open(&path) {
+        // Not following links is about the staged name. The handle of a repeated call is a link itself.
+        let open = || {
+            Directory::on_file(&path, |it| {
+                if it == path { options.open(it) } else { OpenOptions::new().read(true).write(true).open(it) }
+            })
+        };
+        let file = match open() {
             // The stored mode is set again when the file is placed.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                fs::set_permissions(&path, Permissions::from_mode(0o600)).and_then(|()| options.open(&path))
-            }
+            Err(error) if calls::is_denied(&error) => calls::set_mode(&path, 0o600).and_then(|()| open()),
             opened => opened,
         };
         Ok(&self.current.insert((number, file?)).1)
@@ -220,6 +231,6 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).unwrap_or_default();
+        Directory::remove_all(&self.directory).unwrap_or_default();
     }
 }

@@ -3,22 +3,23 @@
 //! It goes from the root down and replaces whatever is no directory before it descends, so it never follows a link.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata, Permissions};
+use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_capture::{DirectoryError, Scope, inode_of};
+use outrigger_capture::{Directory, DirectoryError, Scope, inode_of};
 use outrigger_files::{CHUNK_BYTES, Entry, Kind, Loaded, Name, ROOT};
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
+use rustix::fs::Timespec;
 
-use super::Staging;
+use super::{Staging, calls};
 use crate::witness::{Own, Witness};
 
 const NANOS: i64 = 1_000_000_000;
 /// What the owner needs to change a directory's contents.
 const OPEN_MODE: u32 = 0o700;
+const SET_GROUP: u32 = 0o2000;
 
 pub(crate) struct Placement<'a> {
     pub(super) scope: &'a Scope,
@@ -63,7 +64,7 @@ impl<'a> Placement<'a> {
             let Some(entry) = self.loaded.tree.entries().get(&file) else { continue };
             let path = self.scope.root.join(&relative);
             let described =
-                path.symlink_metadata().and_then(|found| self.describe(&relative, &entry, &found));
+                Directory::status_of(&path).and_then(|found| self.describe(&relative, &entry, &found));
             described.map_err(DirectoryError::io(&path))?;
         }
         self.witness.into_iter().for_each(|witness| witness.hear(&self.loaded.names));
@@ -93,7 +94,7 @@ impl<'a> Placement<'a> {
             self.note_inexact();
         }
         let path = self.scope.root.join(relative);
-        let existing = path.symlink_metadata().ok();
+        let existing = Directory::status_of(&path).ok();
         if entry.kind() == Kind::Directory {
             return self.place_directory(relative, entry, existing);
         }
@@ -101,24 +102,23 @@ impl<'a> Placement<'a> {
         let staged = staged_path.symlink_metadata()?;
         let is_equal = |existing: &Metadata| match entry.kind() {
             _ if inode_of(existing) == inode_of(&staged) => true,
-            _ if self.staging.held.contains(&inode_of(existing)) => false,
+            _ if self.staging.held.contains(&inode_of(existing)) || calls::is_foreign(existing) => false,
             // Links that are not stored must not tie it to another file.
             _ if existing.nlink() > 1 || entry.names.len() > 1 => false,
             Kind::File => {
                 existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged_path)
             }
-            Kind::Link | Kind::Directory => {
-                path.read_link().is_ok_and(|it| it.as_os_str().as_bytes() == entry.target)
-            }
+            Kind::Link | Kind::Directory => Directory::on_name(&path, Path::read_link)
+                .is_ok_and(|it| it.as_os_str().as_bytes() == entry.target),
         };
         let placed = if let Some(equal) = existing.clone().filter(is_equal) {
             equal
         } else {
             existing.map_or(Ok(()), |existing| self.discard(relative, existing.is_dir()))?;
             if staged.nlink() == 1 && entry.names.len() == 1 {
-                fs::rename(&staged_path, &path)?;
+                calls::move_into_place(&staged_path, &path)?;
             } else {
-                fs::hard_link(&staged_path, &path)?;
+                calls::link_into_place(&staged_path, &path)?;
             }
             self.did(relative, Own::Name);
             staged
@@ -136,7 +136,7 @@ impl<'a> Placement<'a> {
         let path = self.scope.root.join(relative);
         if !existing.as_ref().is_some_and(Metadata::is_dir) {
             existing.map_or(Ok(()), |_| self.discard(relative, false))?;
-            fs::create_dir(&path)?;
+            Directory::on_name(&path, |path| fs::create_dir(path))?;
             self.did(relative, Own::Name);
         }
         self.open_up(relative);
@@ -147,27 +147,30 @@ impl<'a> Placement<'a> {
             self.undescribed.insert(relative.to_owned(), entry.file);
             return Ok(());
         }
-        self.describe(relative, entry, &path.symlink_metadata()?)
+        self.describe(relative, entry, &Directory::status_of(&path)?)
     }
 
     /// A program can make a directory read-only. Returns its former mode if it has. If it is another user's, the next change reports that.
-    pub(super) fn open_up(&mut self, relative: &Path) -> Option<Permissions> {
+    pub(super) fn open_up(&mut self, relative: &Path) -> Option<u32> {
         let path = self.scope.root.join(relative);
         let is_closed = |found: &Metadata| found.is_dir() && found.mode() & OPEN_MODE != OPEN_MODE;
-        let found = path
-            .symlink_metadata()
+        let found = Directory::status_of(&path)
             .ok()
             .filter(|found| relative.file_name().is_some() && is_closed(found))?;
-        fs::set_permissions(path, Permissions::from_mode(found.mode() | OPEN_MODE)).ok()?;
+        calls::set_mode(&path, found.mode() | OPEN_MODE).ok()?;
         self.did(relative, Own::Status);
-        Some(found.permissions())
+        Some(found.mode())
     }
 
     /// Removes what a directory has beyond the stored one, which is `None` if there is none.
     fn remove_others(&mut self, relative: &Path, stored: Option<u64>) -> io::Result<()> {
-        for child in fs::read_dir(self.scope.root.join(relative))? {
+        let root = &self.scope.root;
+        for child in Directory::on_file(&root.join(relative), Path::read_dir)? {
             let child = child?;
-            let (path, is_directory) = (relative.join(child.file_name()), child.file_type()?.is_dir());
+            let path = relative.join(child.file_name());
+            // Some file systems list no types, and only the owner may be able to look one up.
+            let look_up = |_| Directory::status_of(&root.join(&path)).map(|found| found.file_type());
+            let is_directory = child.file_type().or_else(look_up)?.is_dir();
             let name = stored.map(|parent| Name { parent, name: child.file_name().as_bytes().to_vec() });
             if name.is_some_and(|name| self.loaded.names.get(&name).is_some())
                 || self.scope.excludes(&path, is_directory)
@@ -189,11 +192,15 @@ impl<'a> Placement<'a> {
     pub(super) fn remove_directory(&mut self, relative: &Path) -> io::Result<()> {
         let (path, mode) = (self.scope.root.join(relative), self.open_up(relative));
         self.remove_others(relative, None)?;
-        let is_pinned = self.scope.is_pinned(relative);
-        match if is_pinned { Err(io::ErrorKind::DirectoryNotEmpty.into()) } else { fs::remove_dir(&path) } {
+        let removed = if self.scope.is_pinned(relative) {
+            Err(io::ErrorKind::DirectoryNotEmpty.into())
+        } else {
+            Directory::on_name(&path, |path| fs::remove_dir(path))
+        };
+        match removed {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
                 self.note_inexact();
-                if mode.is_some_and(|mode| fs::set_permissions(&path, mode).is_ok()) {
+                if mode.is_some_and(|mode| calls::set_mode(&path, mode).is_ok()) {
                     self.did(relative, Own::Status);
                 }
             }
@@ -210,9 +217,7 @@ impl<'a> Placement<'a> {
         }
         let path = self.scope.root.join(relative);
         if let Some(aside) = &self.aside {
-            let kept = aside.join(relative);
-            fs::create_dir_all(kept.parent().unwrap_or(aside))?;
-            fs::rename(path, kept)?;
+            calls::move_aside(&self.scope.root, relative, aside)?;
         } else if is_directory {
             self.open_up(relative);
             self.remove_others(relative, None)?;
@@ -221,9 +226,9 @@ impl<'a> Placement<'a> {
                     "it is stored as a file, but another volume is mounted below it",
                 ));
             }
-            fs::remove_dir_all(path)?;
+            Directory::remove_all(&path)?;
         } else {
-            fs::remove_file(path)?;
+            Directory::on_name(&path, |path| fs::remove_file(path))?;
         }
         self.did(relative, Own::Name);
         Ok(())
@@ -241,23 +246,27 @@ impl<'a> Placement<'a> {
         };
         let mode = mode.filter(|mode| *mode != found.mode() & 0o7777);
         let path = self.scope.root.join(relative);
-        let dated = time.map_or(Ok(()), |(tv_sec, tv_nsec)| {
-            // Setting only one of the two times would cause the event of a write.
-            let last_access = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
-            let times = Timestamps { last_access, last_modification: Timespec { tv_sec, tv_nsec } };
-            Ok(utimensat(CWD, &path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
-        });
-        let changed =
-            dated.and(mode.map_or(Ok(()), |mode| fs::set_permissions(&path, Permissions::from_mode(mode))));
-        let has_new_owner = (found.uid(), found.gid()) != (entry.user, entry.group)
-            && lchown(&path, Some(entry.user), Some(entry.group)).is_ok();
-        if time.is_some() || mode.is_some() || has_new_owner {
+        let dated =
+            time.map_or(Ok(()), |(tv_sec, tv_nsec)| calls::set_time(&path, Timespec { tv_sec, tv_nsec }));
+        let changed = dated.and(mode.map_or(Ok(()), |mode| calls::set_mode(&path, mode)));
+        let given = ((found.uid(), found.gid()) != (entry.user, entry.group))
+            .then(|| calls::set_owner(&path, entry.user, entry.group));
+        if time.is_some() || mode.is_some() || matches!(given, Some(Ok(()))) {
             self.did(relative, Own::Status);
         }
-        // What another user owns, such as the parent of a mount point, is left as it is.
-        changed.or_else(
-            |error| if error.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) },
-        )
+        // A container runtime makes the directories that lead to a mount, and they stay its own.
+        let leads_to_mount =
+            || found.is_dir() && (self.scope.has_reserved_below(relative) || self.scope.is_pinned(relative));
+        match changed {
+            Err(error) if calls::is_denied(&error) && leads_to_mount() => return Ok(()),
+            changed => changed.map_err(calls::lacking("FOWNER"))?,
+        }
+        // A program that can become the stored user would find a file that is not its own.
+        if Directory::root_lacks("CHOWN") && !Directory::root_lacks("SETUID") && self.witness.is_some() {
+            given.unwrap_or(Ok(())).map_err(calls::lacking("CHOWN"))?;
+        }
+        mode.filter(|mode| mode & SET_GROUP != 0 && Directory::acts_as_owners())
+            .map_or(Ok(()), |mode| restore_set_group(&path, mode))
     }
 
     pub(super) fn did(&mut self, relative: &Path, change: Own) {
@@ -273,11 +282,25 @@ impl<'a> Placement<'a> {
     }
 }
 
+/// The kernel silently drops this bit for a caller outside the directory's group. Its owner, who is in that group, has it by now.
+fn restore_set_group(path: &Path, mode: u32) -> io::Result<()> {
+    let has_bit = || Directory::status_of(path).map(|found| found.mode() & SET_GROUP != 0);
+    if has_bit()? || calls::set_mode(path, mode).and_then(|()| has_bit())? {
+        return Ok(());
+    }
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, "its set-group-ID bit needs the capability FSETID"))
+}
+
 /// The files have the same length.
 fn has_same_bytes(path: &Path, staged: &Path) -> bool {
     let compare = || -> io::Result<bool> {
-        let (mut one, mut other) =
-            (BufReader::with_capacity(CHUNK_BYTES as usize, File::open(path)?), File::open(staged)?);
+        let (mut one, mut other) = (
+            BufReader::with_capacity(
+                CHUNK_BYTES as usize,
+                Directory::on_file(path, |path| File::open(path))?,
+            ),
+            File::open(staged)?,
+        );
         let mut buffer = Vec::new();
         loop {
             let bytes = one.fill_buf()?;

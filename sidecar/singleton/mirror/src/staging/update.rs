@@ -4,7 +4,6 @@
 //! is made. So the order in which the program has renamed things does not matter.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use std::path::{Path, PathBuf};
 use outrigger_capture::DirectoryError;
 use outrigger_files::{Entry, Kind, Loaded, Name};
 
-use super::{Placement, Staging};
+use super::{Placement, Staging, calls};
 use crate::witness::{Own, Witness};
 
 impl Staging {
@@ -29,7 +28,7 @@ impl Staging {
         {
             let (path, staged) =
                 (root.join(former_path(loaded, old.file).unwrap_or_default()), self.path(old.file));
-            let linked = fs::hard_link(&path, &staged).and_then(|()| staged.symlink_metadata());
+            let linked = calls::link(&path, &staged).and_then(|()| staged.symlink_metadata());
             let found = linked.map_err(DirectoryError::io(&path))?;
             if !witness.has_placed(old.file, &found) || found.nlink() > old.names.len() as u64 + 1 {
                 return Err(DirectoryError::io(&path)(io::Error::other("it was replaced or linked")));
@@ -105,7 +104,7 @@ impl Placement<'_> {
             self.note_inexact();
         }
         self.open_up(path);
-        fs::rename(self.scope.root.join(path), self.staging.path(old.file))?;
+        calls::move_away(&self.scope.root.join(path), &self.staging.path(old.file))?;
         self.did(path, Own::Name);
         Ok(())
     }
@@ -114,7 +113,7 @@ impl Placement<'_> {
         entry.names.iter().for_each(|name| self.open_parent(path, name));
         let staged = self.staging.path(entry.file);
         if staged.is_dir() && !self.scope.is_reserved(path) {
-            fs::rename(staged, self.scope.root.join(path))?;
+            calls::move_into_place(&staged, &self.scope.root.join(path))?;
             self.did(path, Own::Name);
         }
         self.place(path, entry)
