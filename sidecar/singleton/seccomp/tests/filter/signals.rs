@@ -31,9 +31,8 @@ pub(crate) const CASES: &[Case] = &[
     }),
     Case::new("signals_fail_no_call_that_the_wrapper_holds", || in_threads(100)).with_wrapper(hold_calls),
     Case::new("signals_fail_no_call_between_pauses", || {
-        install_handler(SIGUSR1, 0);
         println!("{}", std::process::id());
-        work_until(1000);
+        in_threads(2000);
     })
     .with_wrapper(keep_pausing),
     Case::new("signals_fail_no_call_of_another_user", || {
