@@ -8,12 +8,12 @@ source tests/isolate.sh
 arch=${1:-}
 case $arch in
 amd64)
-  cpu=x86_64 console=ttyS0
+  cpu=x86_64 options="console=ttyS0 no_timer_check"
   host=$(bash tests/debs.sh qemu-amd64 qemu-system-x86 busybox-static)
   machine=(-cpu "qemu64,+rdrand" -L "$host/usr/share/qemu" -L "$host/usr/share/seabios")
   ;;
 arm64)
-  cpu=aarch64 console=ttyAMA0
+  cpu=aarch64 options=console=ttyAMA0
   host=$(bash tests/debs.sh qemu-arm64 qemu-system-arm busybox-static)
   machine=(-machine virt -cpu cortex-a53)
   source tests/arm64/toolchain.sh
@@ -41,7 +41,7 @@ install "$(sed -n 's|.*"executable":"\([^"]*\)".*|\1|p' <<<"$built")" "$work/roo
 LD_LIBRARY_PATH=$host/usr/lib/x86_64-linux-gnu:$host/lib/x86_64-linux-gnu timeout --foreground --verbose 30m \
   "$host/usr/bin/qemu-system-$cpu" -accel tcg "${machine[@]}" -smp 2 -m 512 \
   -nodefaults -no-user-config -nic none -display none -no-reboot -serial stdio -kernel "$guest"/boot/vmlinuz-* -initrd "$work/initramfs" \
-  -append "console=$console quiet panic=-1 mitigations=off cryptomgr.notests no_timer_check -- ${FILTER:-}" </dev/null | tee "$work/console"
+  -append "$options quiet panic=-1 mitigations=off cryptomgr.notests -- ${FILTER:-}" </dev/null | tee "$work/console"
 if ! grep -q '^guest exit status 0' "$work/console" || ! grep -q '^test result: ok. [1-9]' "$work/console"; then
   echo "a test of the filter failed on $arch, or none ran" >&2
   exit 1

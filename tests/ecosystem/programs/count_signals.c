@@ -29,7 +29,7 @@ int main(int argc, char **argv) {
   while (handled < atol(argv[1])) {
     if (fprintf(file, "%ld\n", ++rounds) < 0 || fflush(file)) err(1, "fprintf");
     // Only some rounds sync, because the disk would otherwise decide how long the test takes.
-    if (rounds % 10 == 0 && fsync(fileno(file))) err(1, "fsync");
+    if (rounds % 200 == 0 && fsync(fileno(file))) err(1, "fsync");
     void *mapping = mmap(NULL, 1, PROT_READ, MAP_SHARED, fileno(file), 0);
     if (mapping == MAP_FAILED || munmap(mapping, 1)) err(1, "mmap");
   }

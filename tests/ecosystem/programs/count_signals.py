@@ -18,6 +18,7 @@ def count(*_: object) -> None:
 
 
 database = sqlite3.connect("rounds.db", isolation_level=None)
+database.execute("PRAGMA journal_mode = PERSIST")
 database.execute("CREATE TABLE rounds (number INTEGER)")
 for number in SIGNALS:
     signal.signal(number, count)
@@ -25,7 +26,7 @@ print(f"began {os.getpid()}", flush=True)
 while handled < int(sys.argv[1]):
     rounds += 1
     # Only some commits sync, because the disk would otherwise decide how long the test takes.
-    database.execute(f"PRAGMA synchronous = {'OFF' if rounds % 20 else 'FULL'}")
+    database.execute(f"PRAGMA synchronous = {'OFF' if rounds % 200 else 'FULL'}")
     database.execute("INSERT INTO rounds VALUES (?)", (rounds,))
 # Python resets its handlers when it exits.
 signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)

@@ -94,10 +94,15 @@ pub(crate) fn under_signals<T>(work: impl FnOnce() -> T) -> T {
     let (is_done, Thread(receiver)) = (AtomicBool::new(false), this_thread());
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            // The intervals vary, so that the signals meet every stage of a call.
-            for micros in (0..200).step_by(7).cycle().take_while(|_| !is_done.load(SeqCst)) {
+            for share in (0..16).cycle().take_while(|_| !is_done.load(SeqCst)) {
+                let (before, sent_at) = (handled(), Instant::now());
                 call!(libc::SYS_tkill, receiver, libc::SIGUSR1).unwrap();
-                std::thread::sleep(Duration::from_micros(micros));
+                while handled() == before && !is_done.load(SeqCst) {
+                    std::thread::sleep(Duration::from_micros(10));
+                }
+                // The intervals vary, so that the signals meet every stage of a call. They follow the machine's speed, because a thread
+                // that always has a signal pending does nothing else.
+                std::thread::sleep((sent_at.elapsed() * share / 8).min(Duration::from_millis(5)));
             }
         });
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));

@@ -41,12 +41,22 @@ pub(crate) const CASES: &[Case] = &[
         in_threads(2000);
     })
     .for_root(),
+    Case::new("signals_fail_no_call_of_a_non_dumpable_process", || {
+        install_handler(SIGUSR1, 0);
+        call!(libc::SYS_prctl, libc::PR_SET_DUMPABLE, 0).unwrap();
+        work_until(1000);
+    }),
     Case::new("a_signal_fails_a_write_to_a_full_pipe", || interrupt_write(io::pipe().unwrap())),
     Case::new("a_signal_fails_a_write_to_a_full_socket", || interrupt_write(UnixStream::pair().unwrap())),
     Case::new("a_write_to_a_full_pipe_goes_on_after_a_handler_with_sa_restart", restart_write),
     Case::new("a_loop_without_calls_gets_its_signals", || {
         install_handler(SIGUSR1, 0);
         under_signals(|| (0..20).for_each(|_| spin_until(handled() + 3)));
+    }),
+    Case::new("a_loop_without_calls_gets_its_signals_although_its_memory_is_hidden", || {
+        install_handler(SIGUSR1, 0);
+        call!(libc::SYS_prctl, libc::PR_SET_DUMPABLE, 0).unwrap();
+        under_signals(|| spin_until(3));
     }),
 ];
 
