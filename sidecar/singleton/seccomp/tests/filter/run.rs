@@ -13,7 +13,7 @@ use outrigger_seccomp::{Handover, Notification, Observation, Response, Source, T
 use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_group};
 
 /// How long a program may run. It is generous, for emulated and loaded machines.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 pub(crate) const TRACING: Observation =
     Observation { is_filtered: true, reports_names: true, may_trace: true, keeps_dumpable: false };
 

@@ -62,6 +62,8 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Makes each kind of call again and again, until the process has handled this many signals.
 fn work_until(signals: u32) {
+    // An emulated guest on a busy host handles only tens of signals a second.
+    let signals = if std::env::var_os("EMULATED").is_some() { signals / 10 } else { signals };
     let name = this_thread().0.to_string();
     let (file, (mut reader, writer)) = (create(&name), io::pipe().unwrap());
     let mut names = [format!("{name}\0"), format!("{name}-moved\0")];
