@@ -32,6 +32,8 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         is_disposable: socket.is_some(),
         routes: stored.gate,
         is_gate_only: stored.gate_only,
+        keeps_dumpable: stored.keep_dumpable,
+        shares_volume: stored.shared_volume,
         waits_for_import: stored.wait_for_import,
         owner: stored.files_owner,
         program_version: stored.program_version,

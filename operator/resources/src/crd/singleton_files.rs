@@ -24,7 +24,7 @@ pub struct FilesSpec {
     /// While no files are stored, the program waits for `outrigger files import` instead of starting with none. It also waits if the stored files are those of a deleted RaftCluster, until they are replaced or `outrigger files accept` keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_import: Option<bool>,
-    /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.9. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
+    /// Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gate_only: Option<bool>,
     /// Makes a process dumpable again after it has changed its user without an `exec`, as the workers of Apache, nginx, PHP-FPM and `gunicorn --user` do. Otherwise Linux hides its open files from the wrapper, which is safe but slow. With this field such a worker is as fast as any other process, but other processes of its user in the container can read its memory, which may hold secrets from when it was root. It cannot be combined with `gateOnly`.

@@ -105,7 +105,7 @@ pub(crate) struct SchedulingArgs {
     /// Its soft limit of open files, which the wrapper has raised for the gate
     #[arg(long)]
     pub(crate) open_files: Option<u64>,
-    /// Filter its system calls, and pass the listener to the abstract socket with this name
+    /// The abstract socket on which the filter's listener is passed on
     #[arg(long)]
     pub(crate) filter: Option<String>,
 }

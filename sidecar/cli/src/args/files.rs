@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use outrigger_gate::Route;
-use outrigger_settings::files::OWNER_VARIABLE;
+use outrigger_settings::files::{OWNER_VARIABLE, SHARED_VOLUME_VARIABLE};
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -22,6 +22,12 @@ pub(crate) struct StoredArgs {
     /// Run the program without the system call filter, where the kernel has none. Only the gate's responses wait, and changed files are read in full
     #[arg(long, requires = "gate")]
     pub(crate) gate_only: bool,
+    /// Make the program's processes dumpable again when they change their user. They are then as fast as any other, but the other processes of that user can read their memory
+    #[arg(long, requires = "files", conflicts_with = "gate_only")]
+    pub(crate) keep_dumpable: bool,
+    /// Another container can write to a persistent volume of the program, so the program's syncs wait
+    #[arg(long, hide = true, env = SHARED_VOLUME_VARIABLE)]
+    pub(crate) shared_volume: bool,
     /// Clients reach this port without the gate, so the program must not run without the filter. Repeatable
     #[arg(long, hide = true, value_name = "PORT", requires = "files", conflicts_with = "gate_only")]
     pub(crate) direct_port: Vec<u16>,

@@ -73,8 +73,15 @@ pub enum Cause {
 
 impl Cause {
     /// All of them.
-    pub const ALL: [Self; 7] =
-        [Self::Status, Self::Unexplained, Self::Uncounted, Self::New, Self::Unknown, Self::Open, Self::Mapped];
+    pub const ALL: [Self; 7] = [
+        Self::Status,
+        Self::Unexplained,
+        Self::Uncounted,
+        Self::New,
+        Self::Unknown,
+        Self::Open,
+        Self::Mapped,
+    ];
 
     /// The value of the metrics' label.
     #[must_use]
@@ -95,7 +102,8 @@ impl Waits {
     /// Counts one output.
     pub fn add(&mut self, wait: Duration) {
         let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
-        if let Some(count) = self.counts.get_mut(WAIT_BOUNDS_MICROS.partition_point(|bound| *bound < micros)) {
+        if let Some(count) = self.counts.get_mut(WAIT_BOUNDS_MICROS.partition_point(|bound| *bound < micros))
+        {
             *count += 1;
         }
         self.sum_micros = self.sum_micros.saturating_add(micros);

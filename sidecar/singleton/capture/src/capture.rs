@@ -5,10 +5,10 @@
 //! then as it was at that moment.
 
 mod examine;
+mod moment;
 mod rewrites;
-mod stop;
+mod suspects;
 
-use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,22 +17,19 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outrigger_files::{
     Changes, Cut, Doubt, Head, InodeChanges, Keys, LimitError, MAX_COUNT, NameChanges, Names, ROOT, Table,
-    Transaction, Tree,
+    Taken, Transaction, Tree,
 };
-use outrigger_settings::files::{Ignore, MAX_BYTES};
+use outrigger_settings::files::{Cause, Ignore, MAX_BYTES};
 
 use self::rewrites::Rewrites;
-use self::stop::Stopped;
+use self::suspects::Suspects;
 use crate::error::CaptureError;
-use crate::monitor::{Monitor, Waiter};
+use crate::meter::Meter;
+use crate::monitor::{Held, Monitor};
 use crate::namespace::Namespace;
 use crate::scope::Scope;
 use crate::spool::{FileSpool, Reread};
 
-/// After this many rounds and this time, the program's processes are stopped for the rest of the attempt.
-const STOP_AFTER: (u32, Duration) = (4, Duration::from_millis(10));
-/// After this many further rounds and this time, the attempt fails, so that the program can go on.
-const GIVE_UP_AFTER: (u32, Duration) = (4, Duration::from_millis(100));
 /// A further round reads only what has changed during the previous one.
 const ROUGH_ROUNDS: u32 = 100;
 /// How long a cut waits for files that are being rewritten.
@@ -54,11 +51,8 @@ pub struct Capture {
     doubts: Table<u64, Doubt>,
     /// Those among them that may have been linked into place.
     linked_in: Table<u64, ()>,
-    /// The stored files that the program has mapped.
-    mapped: Vec<u64>,
+    suspects: Suspects,
     rewrites: Rewrites,
-    /// The output that waits for the staged changes.
-    waiters: Vec<Waiter>,
     /// When all events were last known, in seconds since 1970.
     settled_at: i64,
     /// The files that the audit has yet to compare, and how far it is in the first.
@@ -88,10 +82,11 @@ impl Capture {
     /// If it cannot be read, keeps changing, or exceeds a limit.
     pub fn of_source(root: &Path, ignore: Ignore) -> Result<Self, CaptureError> {
         let scope = Scope::new(root, ignore).map_err(CaptureError::io(root))?;
-        let namespace = Namespace::new(Monitor::new(scope, Box::new(|| {}))?, Names::default());
+        let namespace =
+            Namespace::new(Monitor::new(scope, Meter::default(), Box::new(|| {}))?, Names::default());
         let mut capture = Self::of(Tree::after(Head::default()), namespace);
         capture.spool.directory = None;
-        capture.take(u64::MAX, false).map(|()| capture)
+        capture.take(u64::MAX, false).map(|_| capture)
     }
 
     /// Prepares to compare all of a directory with a tree, without writing to it. What differs is kept in `scratch` until it is stored.
@@ -102,7 +97,8 @@ impl Capture {
         let scope = Scope::new(root, ignore).map_err(CaptureError::io(root))?;
         let names =
             Names::of(tree.entries()).map_err(|problem| CaptureError::io(root)(io::Error::other(problem)))?;
-        let mut capture = Self::of(tree, Namespace::new(Monitor::new(scope, Box::new(|| {}))?, names));
+        let mut capture =
+            Self::of(tree, Namespace::new(Monitor::new(scope, Meter::default(), Box::new(|| {}))?, names));
         capture.spool.directory = Some(scratch.to_owned());
         capture.doubt_all();
         Ok(capture)
@@ -118,9 +114,8 @@ impl Capture {
             namespace,
             doubts: Table::default(),
             linked_in: Table::default(),
-            mapped: Vec::new(),
+            suspects: Suspects::default(),
             rewrites: Rewrites::default(),
-            waiters: Vec::new(),
             settled_at: unix_time(),
             unaudited: 0..0,
             audited_bytes: 0,
@@ -129,14 +124,28 @@ impl Capture {
         }
     }
 
+    /// Prepares for a program without the filter, which can map any file unseen.
+    ///
+    /// # Errors
+    /// If a directory cannot be watched.
+    pub fn begin_blind(&mut self) -> Result<(), CaptureError> {
+        self.monitor.lock().watcher.set_blind(true);
+        self.namespace.watch_again()
+    }
+
     /// Ends the run, and returns its state with the watches moved to the next monitor, if the program is gone and all its changes are stored.
     pub fn retire(&mut self, next: Arc<Monitor>) -> Option<(Tree, Namespace)> {
+        let was_blind = self.monitor.lock().watcher.is_blind();
         if !self.monitor.pass_watches(&next) {
             return None;
         }
         let empty = Namespace::new(Arc::clone(&self.monitor), Names::default());
         let mut namespace = std::mem::replace(&mut self.namespace, empty);
         namespace.monitor = next;
+        if was_blind {
+            namespace.monitor.lock().watcher.set_blind(false);
+            namespace.watch_again().ok()?;
+        }
         Some((std::mem::take(&mut self.tree), namespace))
     }
 
@@ -184,9 +193,17 @@ impl Capture {
     ///
     /// # Errors
     /// If no such moment was found, or the files exceed a limit. What was staged stays, and must not be stored before a later success.
-    pub fn take(&mut self, quota: u64, audits: bool) -> Result<(), CaptureError> {
-        let result = self.take_between_rewrites(quota, audits);
-        self.end_take(result)
+    pub fn take(&mut self, quota: u64, audits: bool) -> Result<Taken, CaptureError> {
+        if self.monitor.lock().watcher.is_crowded() {
+            self.shed_watches(false);
+        }
+        let mut result = self.take_between_rewrites(quota, audits);
+        // The watches that only save time make way for one that is needed.
+        if matches!(result, Err(CaptureError::Watch { .. })) && self.shed_watches(true) {
+            result = self.take_between_rewrites(quota, audits);
+        }
+        self.end_take(result)?;
+        Ok(self.monitor.seal(self.namespace.node(ROOT).map(|root| root.inode), self.suspects.outlook()))
     }
 
     /// Stages each file as it is when it is read. The result can be loaded, but is of no single moment, so no program may run on it.
@@ -205,7 +222,6 @@ impl Capture {
     }
 
     fn end_take(&mut self, result: Result<(), CaptureError>) -> Result<(), CaptureError> {
-        self.monitor.release();
         self.namespace.drop_detached(&mut self.tree);
         self.doubts
             .retain(|file, _| self.namespace.node(*file).is_some() || self.tree.entries().contains_key(file));
@@ -218,19 +234,19 @@ impl Capture {
     }
 
     /// The staged changes are stored. Lets the output go that has waited for them.
-    pub fn stored(&mut self) {
+    pub fn stored(&mut self, taken: Taken) {
+        assert!(!self.tree.has_changes(), "output is released only after its cut is committed");
         self.spool.clear();
-        if let Some(root) = self.namespace.node(ROOT).filter(|_| self.mapped.is_empty()) {
-            self.monitor.settle(root.inode);
-        }
-        self.release_output();
+        self.monitor.commit(taken);
     }
 
-    /// Lets the output go that waits for the staged changes.
-    pub fn release_output(&mut self) {
-        for waiter in self.waiters.drain(..) {
-            waiter(true);
+    /// The planted bug that releases output before its cut is stored. Otherwise it returns the cut.
+    pub fn release_if_planted(&mut self, taken: Taken) -> Taken {
+        if !outrigger_seccomp::is_planted("early-release") {
+            return taken;
         }
+        self.monitor.commit(taken);
+        self.monitor.seal(self.namespace.node(ROOT).map(|root| root.inode), self.suspects.outlook())
     }
 
     /// Makes the next cut store all files again, as a new generation.
@@ -258,69 +274,49 @@ impl Capture {
     pub fn findings(&self, count: usize) -> Findings {
         let is_slow =
             |file: &&u64| self.tree.entries().get(file).is_some_and(|entry| entry.size >= SLOW_MAPPING_BYTES);
-        let mapped = self.mapped.iter().filter(is_slow).filter_map(|file| self.namespace.names.path(*file));
-        let state = self.monitor.lock();
+        let mapped =
+            self.suspects.mapped.iter().filter(is_slow).filter_map(|file| self.namespace.names.path(*file));
+        let mut state = self.monitor.lock();
+        // It has been so only for a moment, as between a change of its user and `exec`.
+        state.unseen.opaque.take_if(|thread| thread.is_examinable());
         Findings {
             outside: state.written.databases.iter().take(count).cloned().collect(),
             unreported: self.unreported.iter().take(count).cloned().collect(),
             mapped: mapped.take(count).collect(),
-            opaque: state.opaque,
+            opaque: state.unseen.opaque.map(|thread| thread.0),
         }
     }
 
     fn take_between_rewrites(&mut self, quota: u64, audits: bool) -> Result<(), CaptureError> {
         let deadline = Instant::now() + REWRITE_TIMEOUT;
+        let held = Held::new(&self.monitor);
         loop {
-            self.monitor.hold();
             self.settle(quota, audits)?;
             let unfinished = self.rewrites.unfinished();
             let names: Vec<_> = unfinished.flat_map(|file| self.namespace.watched_names(file)).collect();
             if names.is_empty() || Instant::now() >= deadline {
                 return Ok(());
             }
-            self.monitor.await_close(names, deadline);
+            held.await_close(names, deadline);
         }
-    }
-
-    fn settle(&mut self, quota: u64, audits: bool) -> Result<(), CaptureError> {
-        let mut has_changed = self.round()?;
-        // Folding and auditing read files too, so another round must follow.
-        has_changed |= self.fold(quota)?;
-        let mut audited = if audits { self.audit()? } else { Vec::new() };
-        has_changed |= !audited.is_empty();
-        let (mut rounds, mut since, mut stopped) = (0, Instant::now(), None);
-        while has_changed {
-            let (most_rounds, longest) = if stopped.is_some() { GIVE_UP_AFTER } else { STOP_AFTER };
-            if rounds >= most_rounds && since.elapsed() >= longest {
-                if stopped.is_some() {
-                    return Err(CaptureError::Changing(
-                        self.namespace.last_change.take().unwrap_or_default(),
-                    ));
-                }
-                let program = self.monitor.lock().program.clone();
-                (rounds, since, stopped) = (0, Instant::now(), Some(Stopped::new(program)));
-            }
-            rounds += 1;
-            has_changed = self.round()?;
-            // The difference may have had an event after all.
-            audited.retain(|_| !has_changed);
-        }
-        self.unreported.append(&mut audited);
-        Ok(())
     }
 
     /// Returns whether anything has changed since the previous round.
     fn round(&mut self) -> Result<bool, CaptureError> {
         let began = unix_time();
-        let (Changes { names, inodes, has_overflowed, .. }, mut waiters) = self.monitor.take();
-        self.waiters.append(&mut waiters);
+        let Changes { names, inodes, opened, has_overflowed, is_incomplete, doubts_closed, .. } =
+            self.monitor.take();
         self.namespace.last_change = None;
-        if has_overflowed {
+        // A store to a mapping need not set the file's time, so after a lost close no time tells which files are unchanged.
+        if has_overflowed && doubts_closed {
+            self.namespace.note_overflow(i64::MIN);
+        } else if has_overflowed || is_incomplete {
             self.namespace.note_overflow(self.settled_at - CLOCK_MARGIN_SECONDS);
         }
         self.settled_at = began;
         for ((watch, name), changes) in names {
-            self.namespace.note(watch, name, changes);
+            let was_closed = changes.was_closed && doubts_closed;
+            self.namespace.note(watch, name, NameChanges { was_closed, ..changes });
         }
         let resolved = self.namespace.resolve(&mut self.tree);
         let mut touched = std::mem::take(&mut self.namespace.touched);
@@ -332,10 +328,14 @@ impl Capture {
         for (file, names) in touched.rows() {
             self.note(file, names, InodeChanges::default());
         }
+        let opened = opened.into_iter().filter_map(|(watch, name)| self.namespace.file_named(watch, name));
+        self.suspects.opened.extend(opened);
         resolved?;
+        let mapped = Vec::from_iter(self.monitor.lock().unseen.mapped());
+        self.suspects.mapped = mapped.into_iter().filter_map(|inode| self.namespace.file_of(inode)).collect();
         let mut has_changed = self.namespace.last_change.is_some() || self.namespace.has_pending();
         has_changed |= self.examine_doubts()?;
-        Ok(self.compare_mapped()? || has_changed)
+        Ok(self.compare_suspects()? || has_changed)
     }
 
     fn note(&mut self, file: u64, names: NameChanges, changes: InodeChanges) {
@@ -343,30 +343,24 @@ impl Capture {
         if names.may_be_link {
             self.linked_in.insert(file, ());
         }
-        let doubt = changes.doubt(names);
-        if let Some(node) = self.namespace.node(file).filter(|_| doubt == Doubt::All) {
+        let mut doubt = changes.doubt(names);
+        if let Some(node) = self.namespace.node(file).filter(|_| matches!(doubt, Doubt::All(_))) {
             // What the program's calls go by may be out of date.
             let mut state = self.monitor.lock();
             state.watcher.recount(node.inode);
             state.written.forget(node.inode);
         }
-        self.doubts.update(file, |it| it.merge(doubt));
-    }
-
-    /// A write through a mapping causes no event, and cannot be held. So a round counts as a change unless it finds no difference.
-    fn compare_mapped(&mut self) -> Result<bool, CaptureError> {
-        let inodes: HashSet<_> = self.monitor.mapped();
-        self.mapped = inodes.into_iter().filter_map(|inode| self.namespace.file_of(inode)).collect();
-        let mut has_changed = false;
-        for file in self.mapped.clone() {
-            has_changed |= self.examine(file, Doubt::All)?;
+        if names.was_closed {
+            doubt.merge(Doubt::All(Cause::Open));
+        } else if names.is_unknown && self.namespace.has_lost_events() {
+            doubt.merge(Doubt::All(Cause::Unknown));
         }
-        Ok(has_changed)
+        self.doubts.update(file, |it| it.merge(doubt));
     }
 
     /// Makes the next cut compare every stored file in full.
     pub fn doubt_all(&mut self) {
-        self.doubts = self.tree.entries().keys().map(|file| (file, Doubt::All)).collect();
+        self.doubts = self.tree.entries().keys().map(|file| (file, Doubt::All(Cause::Unknown))).collect();
     }
 
     fn check_bytes(&self, limit: u64) -> Result<(), LimitError> {
@@ -383,9 +377,6 @@ impl Capture {
 impl Drop for Capture {
     fn drop(&mut self) {
         self.monitor.end();
-        for waiter in self.waiters.drain(..) {
-            waiter(false);
-        }
     }
 }
 

@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
-use outrigger_files::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Entry, Hashes, Piece};
+use outrigger_files::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Entry, Hashes, Inode, Piece};
+use outrigger_seccomp::as_user;
 use rustix::fs::{Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 
@@ -115,11 +116,39 @@ pub fn compare_file(
 /// Opens a path for reading, without following a link at its end or waiting for a FIFO's writer. Returns `None` if no such thing is there.
 pub(crate) fn open(path: &Path, flags: OFlags) -> io::Result<Option<(File, Metadata)>> {
     let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    match rustix::fs::open(path, flags, Mode::empty()).map(File::from).map_err(io::Error::from) {
+    match as_owner_of(path, || Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?))) {
         Ok(file) => file.metadata().map(|metadata| Some((file, metadata))),
         Err(error) if is_gone(&error) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Repeats a denied access as the user who owns the path, or the directory that hides it.
+///
+/// A container's root may lack `CAP_DAC_OVERRIDE`. It then cannot read what the program has written as another user.
+///
+/// # Errors
+/// Those of the access.
+pub fn as_owner_of<T>(path: &Path, mut access: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    match access() {
+        Err(denied)
+            if denied.kind() == io::ErrorKind::PermissionDenied && rustix::process::geteuid().is_root() =>
+        {
+            let nearest = path.ancestors().find_map(|path| path.metadata().ok()).ok_or(denied)?;
+            as_user([nearest.uid(), nearest.gid()], access)
+        }
+        result => result,
+    }
+}
+
+/// The device and the inode number of a file.
+pub fn inode_of(metadata: &Metadata) -> Inode {
+    Inode { device: metadata.dev(), number: metadata.ino() }
+}
+
+/// Precedes a lookup in the directory, and makes it fail at random in a test. The kernel never says wrongly that a name is missing.
+pub(crate) fn lookup() -> io::Result<()> {
+    outrigger_seccomp::observation().map_err(|_| Errno::MFILE.into())
 }
 
 /// Whether the error says that the path names nothing, or something of another kind.

@@ -11,6 +11,12 @@ pub enum CaptureError {
     /// A process that cannot be held has changed it during every attempt.
     #[error("{0:?} keeps being changed from outside the program: stop that process, or ignore the file")]
     Changing(PathBuf),
+    /// It can change without an event, and the program could not be shown to be at rest while it was read.
+    #[error(
+        "{0:?} may be written through a memory mapping, and cannot be read at one moment: stop any process outside the program that maps \
+         it, detach debuggers from the program, and mount /proc without hidepid"
+    )]
+    Restless(PathBuf),
     /// The kernel has no inotify instance or watch left for this user.
     #[error(
         "{path:?} cannot be watched ({error}): raise the node's fs.inotify.max_user_watches and max_user_instances"
@@ -43,6 +49,18 @@ pub enum CaptureError {
 }
 
 impl CaptureError {
+    /// Whether another node could do better with the same files.
+    #[must_use]
+    pub fn is_fault_of_node(&self) -> bool {
+        match self {
+            Self::Watch { .. } => true,
+            Self::Io { error, .. } => is_fault_of_node(error),
+            Self::Changing(_) | Self::Restless(_) | Self::TooDeep(_) | Self::Missing(_) | Self::Limit(_) => {
+                false
+            }
+        }
+    }
+
     pub(crate) fn io<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Self {
         move |error| {
             let error = error.into();
@@ -56,6 +74,14 @@ impl CaptureError {
     pub(crate) fn watch(path: &Path) -> impl Fn(io::Error) -> Self {
         move |error| Self::Watch { path: path.to_owned(), error }
     }
+}
+
+/// A file that is missing or forbidden is the program's doing, and would be so on any node.
+pub(crate) fn is_fault_of_node(error: &io::Error) -> bool {
+    !matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::PermissionDenied
+    )
 }
 
 /// Why a directory is not used or cannot be written.

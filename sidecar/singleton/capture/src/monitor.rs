@@ -1,44 +1,46 @@
-//! What the gate, the thread that receives the program's calls, and the thread that stores the changes share.
+//! What the gate, the threads that receive the program's calls, and the thread that stores the changes share.
 //!
-//! Output asks whether everything is stored, and otherwise waits for the next cut. A cut holds the program's writes, waits for those that
-//! are under way, and takes the changes.
+//! This module gathers the evidence, and the [`Ledger`] decides by it. A cut [holds](Held) the program's writes, waits for those that are
+//! under way, and takes the changes.
 
 mod calls;
+mod hold;
 mod survey;
+mod unseen;
 mod writes;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use outrigger_files::{Changes, Inode, WatchId};
-use outrigger_seccomp::{Handover, Listener, Notification};
+use outrigger_files::{Changes, Evidence, Inode, Ledger, Taken, Verdict};
+use outrigger_seccomp::{Handover, Notification, Source, Thread, is_planted};
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use rustix::time::{ClockId, clock_gettime};
 
+pub(crate) use self::hold::Held;
+use self::hold::Mode;
 use self::survey::Written;
+use self::unseen::Unseen;
 use self::writes::Writes;
+use crate::contents::inode_of;
 use crate::error::CaptureError;
+use crate::meter::Meter;
+use crate::program::{Descendants, Program};
 use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
-use crate::threads::inode_of;
 use crate::watcher::{Named, Watcher};
-
-/// How long a cut waits for proof that a write has ended. After that, the write counts as one from outside the filter.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often it looks for that proof at first, and at least.
-const POLL_INTERVALS: [Duration; 2] = [Duration::from_micros(20), Duration::from_millis(2)];
 
 /// Hears whether the changes before it were stored.
 pub type Waiter = Box<dyn FnOnce(bool) + Send>;
-/// Lists the program's processes.
-pub type Program = Arc<dyn Fn() -> Vec<u32> + Send + Sync>;
 
 /// The changes and the held calls of one run.
 pub struct Monitor {
     /// Which paths are stored.
     pub scope: Scope,
+    pub(crate) meter: Meter,
     own: Weak<Self>,
     state: Mutex<State>,
     /// Tells the thread that stores the changes that a cut is wanted.
@@ -47,43 +49,27 @@ pub struct Monitor {
     gathered: Condvar,
 }
 
-/// Which calls go on.
-#[derive(Debug, PartialEq, Eq)]
-enum Mode {
-    Open,
-    /// A cut is being read, so writes to files are held.
-    Held,
-    /// Files with these names are being rewritten. Calls go on until one of them is closed.
-    UntilClosed(Vec<(WatchId, Vec<u8>)>),
-    /// One of them was closed. All sends are held too, so that the program cannot begin the next rewrite before the cut.
-    Closed,
-}
-
 pub(crate) struct State {
     pub(crate) watcher: Watcher,
     pub(crate) sockets: Sockets,
     pub(crate) written: Written,
-    /// Files that the program has mapped shared and writable, with the number of surveys that have not found the mapping.
-    pub(crate) mapped: HashMap<Inode, u8>,
+    pub(crate) unseen: Unseen,
+    /// It is `None` until the program is about to start.
     pub(crate) program: Option<Program>,
-    /// A process has called whose descriptors cannot be examined.
-    pub(crate) opaque: Option<u32>,
-    listener: Option<Arc<Listener>>,
+    /// Each waiter is there with the time of its arrival.
+    ledger: Ledger<(Instant, Waiter)>,
+    /// The directory that the latest cut has read.
+    root: Option<Inode>,
     mode: Mode,
     writes: Writes,
-    /// Each thread has at most one call, which bounds this and `waiters`, apart from the gate's connections.
+    /// Each thread has at most one call, which bounds this and the ledger, apart from the gate's connections.
     held: Vec<Notification>,
-    waiters: Vec<Waiter>,
-    /// How many waiters the current cut has taken.
-    taken_waiters: usize,
-    /// How many the next cut waits for, and until when.
+    /// How many waiters the next cut waits for, and until when.
     expected: Option<(usize, Instant)>,
-    /// When each call began that waits for a cut, by its thread.
-    waiting_since: HashMap<u32, Instant>,
-    /// The root while all that was taken is stored, and no stored file is mapped.
-    settled_root: Option<Inode>,
-    /// Nothing will be stored any more.
-    is_ended: bool,
+    /// When each call began that waits for a cut.
+    waiting_since: HashMap<Thread, Instant>,
+    /// Why the program's calls are no longer received.
+    failure: Option<io::Error>,
 }
 
 /// One connection of the gate. While it exists, the program's sends on that connection do not wait, because the gate does.
@@ -94,70 +80,109 @@ pub struct Relayed {
 }
 
 impl Monitor {
-    pub(crate) fn new(scope: Scope, wake: Box<dyn Fn() + Send + Sync>) -> Result<Arc<Self>, CaptureError> {
+    pub(crate) fn new(
+        scope: Scope,
+        meter: Meter,
+        wake: Box<dyn Fn() + Send + Sync>,
+    ) -> Result<Arc<Self>, CaptureError> {
         let state = State {
             watcher: Watcher::new().map_err(CaptureError::watch(&scope.root))?,
             sockets: Sockets::new(),
             written: Written::default(),
-            mapped: HashMap::new(),
+            unseen: Unseen::default(),
             program: None,
-            opaque: None,
-            listener: None,
+            ledger: Ledger::default(),
+            root: None,
             mode: Mode::Open,
             writes: Writes::default(),
             held: Vec::new(),
-            waiters: Vec::new(),
-            taken_waiters: 0,
             expected: None,
             waiting_since: HashMap::new(),
-            settled_root: None,
-            is_ended: false,
+            failure: None,
         };
         let (state, gathered) = (Mutex::new(state), Condvar::new());
-        Ok(Arc::new_cyclic(|own| Self { scope, own: own.clone(), state, wake, gathered }))
+        Ok(Arc::new_cyclic(|own| Self { scope, meter, own: own.clone(), state, wake, gathered }))
     }
 
-    /// Begins to observe the program. With a handover, a thread receives its calls until its last process has ended.
+    /// Begins to observe the program, and each command whose helper connects to the handover before that is closed.
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn observe(self: &Arc<Self>, program: Program, handover: Option<Handover>) -> io::Result<()> {
-        self.lock().program = Some(program);
+    pub fn observe(self: &Arc<Self>, handover: Arc<Handover>, descendants: Descendants) -> io::Result<()> {
+        let mut state = self.lock();
+        state.program =
+            Some(Program { sources: Vec::new(), descendants, may_trace: handover.observation().may_trace });
+        // The init containers have run without the filter.
+        state.watcher.doubt_closed();
+        drop(state);
         let monitor = Arc::downgrade(self);
         std::thread::Builder::new().name("survey".to_owned()).spawn(move || survey::repeat(&monitor))?;
-        let Some(handover) = handover else { return Ok(()) };
-        let monitor = Arc::clone(self);
-        // If this thread fails, the listener is closed. The program's calls then fail, so nothing leaves it.
-        let receive = move || handover.accept()?.map_or(Ok(()), |listener| monitor.receive(listener));
-        std::thread::Builder::new().name("calls".to_owned()).spawn(receive).map(drop)
+        self.spawn("sources", move |monitor| {
+            while let Some(source) = handover.next_source()? {
+                monitor.add_source(source)?;
+            }
+            Ok(())
+        })
     }
 
     /// Whether all changes so far are stored.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
-        self.is_quiet_in(&self.lock())
+        let mut state = self.lock();
+        let evidence = self.evidence(&mut state);
+        state.ledger.is_stored(evidence)
     }
 
-    /// Calls `waiter` once all changes so far are stored, or never will be.
+    /// Whether an output may leave at once. If so, it is counted as one that has.
+    #[must_use]
+    pub fn try_pass(&self) -> bool {
+        let passes = self.may_pass(&mut self.lock());
+        if passes {
+            self.meter.note_wait(Duration::ZERO);
+        }
+        passes
+    }
+
+    /// Calls `waiter` once all changes so far are stored, or never will be. That may be at once.
     pub fn after_store(&self, waiter: Waiter) {
         let mut state = self.lock();
-        if state.is_ended {
-            drop(state);
-            return waiter(false);
-        }
-        state.waiters.push(waiter);
+        let evidence = self.evidence(&mut state);
+        let verdict = state.ledger.submit((Instant::now(), waiter), evidence, lease_clock());
         let is_gathered = state.is_gathered();
         drop(state);
-        if is_gathered {
-            self.gathered.notify_one();
+        match verdict {
+            Verdict::Pass((_, waiter)) => {
+                self.meter.note_wait(Duration::ZERO);
+                waiter(true);
+            }
+            Verdict::Refuse((_, waiter)) => waiter(false),
+            Verdict::Wait => {
+                if is_gathered {
+                    self.gathered.notify_one();
+                }
+                (self.wake)();
+            }
         }
-        (self.wake)();
+    }
+
+    /// No output leaves after this time since boot, unless a later call extends it.
+    pub fn lead_until(&self, deadline: Duration) {
+        let released = self.lock().ledger.lead_until(deadline, lease_clock());
+        self.release(released);
     }
 
     /// Whether its run is [over](Self::end).
     #[must_use]
     pub fn is_ended(&self) -> bool {
-        self.lock().is_ended
+        self.lock().ledger.is_ended()
+    }
+
+    /// Fails once the program's calls can no longer be received. The run must then end.
+    ///
+    /// # Errors
+    /// The cause, once.
+    pub fn check(&self) -> io::Result<()> {
+        self.lock().failure.take().map_or(Ok(()), Err)
     }
 
     /// Precedes the release of a cut's output. Until the deadline, the next cut [waits](Self::gather) for as much output again.
@@ -165,7 +190,8 @@ impl Monitor {
     /// Clients that send their next request at once would otherwise form two groups that take turns, each waiting for two cuts.
     pub fn expect_waiters(&self, deadline: Instant) {
         let mut state = self.lock();
-        state.expected = Some((std::mem::take(&mut state.taken_waiters) + state.waiters.len(), deadline));
+        let count = state.ledger.waiting().len();
+        state.expected = Some((count, deadline));
     }
 
     /// Blocks until the [expected](Self::expect_waiters) output waits, or its deadline has passed.
@@ -180,13 +206,19 @@ impl Monitor {
     /// Whether a cut is needed for output that waits.
     #[must_use]
     pub fn has_waiters(&self) -> bool {
-        !self.lock().waiters.is_empty()
+        self.lock().ledger.wants_cut()
     }
 
     /// For how long the program has been unable to go on in one of its calls.
     #[must_use]
     pub fn longest_wait(&self) -> Duration {
         self.lock().waiting_since.values().min().map(Instant::elapsed).unwrap_or_default()
+    }
+
+    /// For how long the oldest output has waited, in a call or in the gate.
+    #[must_use]
+    pub fn oldest_output(&self) -> Duration {
+        self.lock().ledger.waiting().next().map(|(since, _)| since.elapsed()).unwrap_or_default()
     }
 
     /// Takes note of a connection from the gate's address to the program's.
@@ -198,16 +230,11 @@ impl Monitor {
 
     /// Fails all output that waits, now and later. Writes to files go on, so that the program can stop in order.
     pub fn end(&self) {
-        let waiters = {
-            let mut state = self.lock();
-            state.is_ended = true;
-            state.settled_root = None;
-            std::mem::take(&mut state.waiters)
-        };
-        for waiter in waiters {
+        let refused = self.lock().ledger.end();
+        for (_, waiter) in refused {
             waiter(false);
         }
-        self.release();
+        self.switch(Mode::Open);
     }
 
     /// Takes the queued events of names while no program runs. Returns `None` if some were lost.
@@ -220,110 +247,95 @@ impl Monitor {
         self.state.lock()
     }
 
-    /// Holds the program's writes, and waits for those that are under way.
-    pub(crate) fn hold(&self) {
-        let began = Instant::now();
-        let [mut pause, longest_pause] = POLL_INTERVALS;
-        let mut state = self.lock();
-        state.settled_root = None;
-        if state.mode != Mode::Closed {
-            state.mode = Mode::Held;
-        }
-        loop {
-            let State { writes, watcher, .. } = &mut *state;
-            if began.elapsed() >= WRITE_TIMEOUT {
-                writes.abandon(&mut watcher.changes);
-            }
-            if writes.collect_ended(&mut watcher.changes) || crate::is_planted("no-hold") {
-                return;
-            }
-            MutexGuard::unlocked(&mut state, || std::thread::sleep(pause));
-            pause = longest_pause.min(pause * 2);
-        }
-    }
-
-    /// The changes since the last call, and the output that waits for them.
-    pub(crate) fn take(&self) -> (Changes, Vec<Waiter>) {
+    /// Begins a round, and returns the changes since the previous one.
+    pub(crate) fn take(&self) -> Changes {
         let mut state = self.lock();
         state.writes.unread_bytes = 0;
-        state.taken_waiters += state.waiters.len();
-        (state.watcher.take(), std::mem::take(&mut state.waiters))
+        state.ledger.begin_round();
+        state.watcher.take()
     }
 
-    /// Lets the held calls go on.
-    pub(crate) fn release(&self) {
-        self.switch(Mode::Open);
-    }
-
-    /// Lets the program go on until it closes one of the files with these names, or until the deadline.
-    pub(crate) fn await_close(&self, names: Vec<(WatchId, Vec<u8>)>, deadline: Instant) {
-        self.switch(Mode::UntilClosed(names));
-        let [mut pause, longest_pause] = POLL_INTERVALS;
-        while !self.lock().notice_close() && Instant::now() < deadline {
-            std::thread::sleep(pause);
-            pause = (longest_pause / 8).min(pause * 2);
-        }
-    }
-
-    /// All that was taken is stored, and output need not wait until something changes.
-    pub(crate) fn settle(&self, root: Inode) {
+    /// The latest round has completed a cut of this directory. See [`Ledger::seal`].
+    pub(crate) fn seal(&self, root: Option<Inode>, outlook: Evidence) -> Taken {
         let mut state = self.lock();
-        state.settled_root = Some(root).filter(|_| !state.is_ended);
+        state.root = root;
+        state.ledger.seal(outlook)
+    }
+
+    /// Lets the output go that has waited for a cut which is now stored.
+    pub(crate) fn commit(&self, taken: Taken) {
+        let released = self.lock().ledger.commit(taken, lease_clock());
+        self.release(released);
     }
 
     /// Moves the directories' watches to the next run's monitor, if all is stored and the program is gone. Returns whether it has.
     pub(crate) fn pass_watches(&self, next: &Self) -> bool {
         let program = self.lock().program.clone();
-        if program.is_some_and(|processes| !processes().is_empty()) {
+        let is_gone = |source: &Arc<Source>| Thread(source.helper).is_gone();
+        if program.is_some_and(|program| !program.sources.iter().all(is_gone)) {
             return false;
         }
         let mut state = self.lock();
-        let is_possible = self.is_quiet_in(&state) && !state.watcher.has_linked();
+        let evidence = self.evidence(&mut state);
+        let is_possible = state.ledger.is_stored(evidence) && !state.watcher.has_linked();
         if is_possible {
-            state.watcher.stop_counting();
-            state.settled_root = None;
+            state.watcher.end_run();
+            state.root = None;
             std::mem::swap(&mut state.watcher, &mut next.lock().watcher);
         }
         is_possible
     }
 
-    pub(crate) fn mapped(&self) -> HashSet<Inode> {
-        self.lock().mapped.keys().copied().collect()
-    }
-
-    fn switch(&self, mode: Mode) {
-        let held = {
-            let mut state = self.lock();
-            state.mode = mode;
-            std::mem::take(&mut state.held)
+    /// The end of a thread that the program depends on fails the run, unless that thread has done its job.
+    fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        work: impl FnOnce(&Arc<Self>) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let monitor = Arc::clone(self);
+        let run = move || {
+            let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&monitor)));
+            if let Err(error) = ended.unwrap_or_else(|_| Err(io::Error::other("a thread has panicked"))) {
+                monitor.lock().failure = Some(error);
+                monitor.end();
+                (monitor.wake)();
+            }
         };
-        for notification in held {
-            self.handle(notification);
-        }
+        std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
     }
 
-    /// No event tells that the root's path has come to name another directory.
-    fn is_quiet_in(&self, state: &State) -> bool {
-        !state.watcher.has_events()
-            && state.settled_root.is_some()
-            && state.settled_root == self.scope.root.metadata().ok().as_ref().map(inode_of)
+    fn add_source(self: &Arc<Self>, source: Arc<Source>) -> io::Result<()> {
+        self.lock().program.iter_mut().for_each(|program| program.sources.push(Arc::clone(&source)));
+        self.spawn("calls", move |monitor| {
+            source.receive(|notification| monitor.handle(notification, false))?;
+            let program = &mut monitor.lock().program;
+            program.iter_mut().for_each(|it| it.sources.retain(|other| !Arc::ptr_eq(other, &source)));
+            Ok(())
+        })
+    }
+
+    /// No event tells that the root's path has come to name another directory, so that is looked up.
+    fn evidence(&self, state: &mut State) -> Evidence {
+        let is_replaced = |root: std::fs::Metadata| Some(inode_of(&root)) != state.root;
+        state.watcher.evidence().and(|| Evidence::of(self.scope.root.metadata().map(is_replaced)))
+    }
+
+    fn may_pass(&self, state: &mut State) -> bool {
+        let evidence = self.evidence(state);
+        state.ledger.may_pass(evidence, lease_clock())
+    }
+
+    fn release(&self, waiters: Vec<(Instant, Waiter)>) {
+        for (since, waiter) in waiters {
+            self.meter.note_wait(since.elapsed());
+            waiter(true);
+        }
     }
 }
 
 impl State {
     fn is_gathered(&self) -> bool {
-        self.expected.is_none_or(|(count, _)| self.waiters.len() >= count)
-    }
-
-    /// Returns whether a file that the cut waits for has been closed, or has lost its name.
-    fn notice_close(&mut self) -> bool {
-        let Mode::UntilClosed(names) = &self.mode else { return self.mode == Mode::Closed };
-        self.watcher.drain();
-        let mut changes = names.iter().filter_map(|name| self.watcher.changes.names.get(name));
-        if changes.any(|changes| changes.is_open == Some(false) || changes.is_relinked) {
-            self.mode = Mode::Closed;
-        }
-        self.mode == Mode::Closed
+        self.expected.is_none_or(|(count, _)| self.ledger.waiting().len() >= count)
     }
 }
 
@@ -337,4 +349,10 @@ impl Drop for Relayed {
     fn drop(&mut self) {
         self.monitor.lock().sockets.remove(self.connection);
     }
+}
+
+/// The time since boot, which includes a suspend.
+fn lease_clock() -> Duration {
+    let now = Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or(Duration::MAX);
+    if is_planted("deadline-ignored") { Duration::ZERO } else { now }
 }

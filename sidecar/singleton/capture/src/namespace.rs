@@ -16,11 +16,10 @@ use outrigger_files::{Inode, Kind, Name, NameChanges, Names, ROOT, Table, Tree, 
 use rustix::fs::{OFlags, RawDir};
 use serde::{Deserialize, Serialize};
 
-use crate::contents::{is_gone, open};
+use crate::contents::{as_owner_of, inode_of, is_gone, lookup, open};
 use crate::error::CaptureError;
 use crate::monitor::Monitor;
 use crate::sqlite;
-use crate::threads::inode_of;
 use crate::watcher::own_path;
 
 const RELINKED: NameChanges = NameChanges { is_unknown: false, may_be_link: false, ..NameChanges::FOUND };
@@ -137,6 +136,31 @@ impl Namespace {
         self.list(ROOT, RELINKED);
     }
 
+    /// Watches each directory anew, while no program runs. What has moved is left to the next round.
+    pub(crate) fn watch_again(&mut self) -> Result<(), CaptureError> {
+        for (watch, directory) in self.by_watch.clone() {
+            let relative = self.names.path(directory).unwrap_or_default();
+            let path = self.monitor.scope.root.join(relative);
+            let opened = open(&path, OFlags::DIRECTORY).map_err(CaptureError::io(&path))?;
+            let found = opened.map(|(handle, _)| self.monitor.lock().watcher.watch_directory(&handle));
+            if found.transpose().map_err(CaptureError::watch(&path))? != Some(watch) {
+                self.doubt_all_names();
+            }
+        }
+        Ok(())
+    }
+
+    /// The regular file that has a name as inotify reports it.
+    pub(crate) fn file_named(&self, watch: WatchId, name: Vec<u8>) -> Option<u64> {
+        let file = self.names.get(&Name { parent: self.directory_of(watch)?, name })?;
+        self.node(file).filter(|node| node.kind == Kind::File).map(|_| file)
+    }
+
+    /// Whether some files are compared because events were lost.
+    pub(crate) const fn has_lost_events(&self) -> bool {
+        self.lost_since.is_some()
+    }
+
     /// A file's names as inotify reports them.
     pub(crate) fn watched_names(&self, file: u64) -> impl Iterator<Item = (WatchId, Vec<u8>)> {
         self.names
@@ -162,7 +186,7 @@ impl Namespace {
 
     /// Lists every directory again, because the events since this second are lost.
     pub(crate) fn note_overflow(&mut self, since: i64) {
-        self.lost_since.get_or_insert(since);
+        self.lost_since = Some(self.lost_since.map_or(since, |earlier| earlier.min(since)));
         self.doubt_all_names();
     }
 
@@ -280,8 +304,11 @@ impl Namespace {
         let Some((handle, _)) = opened.filter(is_expected) else { return Ok(false) };
         let parent = Parent { file, path: &path, handle: &handle, is_listed: pending.listing.is_some() };
         if let Some(changes) = pending.listing {
+            // The run may have become blind since the directory got its watch.
+            monitor.lock().watcher.watch_directory(&handle).map_err(CaptureError::watch(&path))?;
             let known = self.names.children(file).map(|(name, _)| Ok(name.name));
-            let found = fs::read_dir(own_path(&handle)).map_err(&failed)?;
+            let on_disk = own_path(&handle);
+            let found = as_owner_of(&on_disk, || fs::read_dir(&on_disk)).map_err(&failed)?;
             for name in found.map(|entry| entry.map(|entry| entry.file_name().into_vec())).chain(known) {
                 pending.names.update(name.map_err(&failed)?, |it| it.merge(changes));
             }
@@ -312,7 +339,7 @@ impl Namespace {
         let path = parent.path.join(OsStr::from_bytes(name));
         let on_disk = own_path(parent.handle).join(OsStr::from_bytes(name));
         let name = Name { parent: parent.file, name: name.to_vec() };
-        let metadata = match on_disk.symlink_metadata() {
+        let metadata = match lookup().and_then(|()| as_owner_of(&on_disk, || on_disk.symlink_metadata())) {
             Err(error) if is_gone(&error) => None,
             found => Some(found.map_err(CaptureError::io(&path))?),
         };
@@ -355,7 +382,10 @@ impl Namespace {
             self.unlinked.insert(old, ());
             // The writes through this name may have gone to a file that is still stored under another.
             let has_links = tree.entries().get(&old).is_some_and(|entry| entry.names.len() > 1);
-            self.touched.update(old, |it| it.is_unknown |= has_links && changes.modified > 0);
+            self.touched.update(old, |it| {
+                it.is_unknown |= has_links && changes.modified > 0;
+                it.was_closed |= changes.was_closed;
+            });
         }
         let Some(file) = found else { return true };
         // If the name is refused, the file must not be left behind.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use outrigger_settings::files::Ignore;
 
+use crate::contents::as_owner_of;
 use crate::mounts::{self, Views};
 use crate::sqlite;
 
@@ -24,8 +25,12 @@ pub struct Scope {
     /// Paths that belong to somebody else: other volumes that are mounted below the root, and those of the wrapper and of ext4.
     reserved: Vec<PathBuf>,
     views: Views,
-    /// The program can write to a volume that may outlive its node.
-    pub(crate) has_other_volume: bool,
+    /// Each mount point, and whether what is written there *lasts*: it may still be there when a run has replaced the directory.
+    mounts: Vec<(PathBuf, bool)>,
+    /// The program can make a lasting change outside the directory.
+    pub has_lasting: bool,
+    /// Another container can do so too, on a volume that the program has.
+    pub(crate) shares_volume: bool,
 }
 
 impl Scope {
@@ -38,10 +43,40 @@ impl Scope {
         let reserved =
             nested.filter(|path| path.parent().is_some()).chain(ALWAYS_RESERVED.map(PathBuf::from)).collect();
         let views = Views::of(&root, &mounts);
-        let mut others =
-            mounts.iter().filter(|mount| mount.may_outlive_node && !root.starts_with(&mount.point));
-        let has_other_volume = others.any(|mount| mount.point.is_dir());
-        Ok(Self { root, ignore, reserved, views, has_other_volume })
+        let mounts = mounts.into_iter().map(|mount| (mount.point, mount.may_outlive_node)).collect();
+        Ok(Self { root, ignore, reserved, views, mounts, has_lasting: false, shares_volume: false })
+    }
+
+    /// Prepares for a program that runs on the directory. A container's own file system is dropped with it.
+    pub(crate) fn for_program(mut self, is_in_container: bool, shares_volume: bool) -> Self {
+        for (point, lasts) in &mut self.mounts {
+            *lasts &= !is_in_container || point.parent().is_some();
+        }
+        self.has_lasting = self.mounts.iter().any(|(point, _)| self.is_lasting(point) && point.is_dir());
+        Self { shares_volume, ..self }
+    }
+
+    /// Whether this real, absolute path is outside the directory, on a disk that outlasts it.
+    pub(crate) fn is_lasting(&self, path: &Path) -> bool {
+        let around = self.mounts.iter().filter(|(point, _)| path.starts_with(point));
+        // Most calls are about stored files, for which the mounts need not be searched.
+        self.views.locate(path).is_none_or(|relative| self.is_reserved(&relative))
+            && around.max_by_key(|(point, _)| point.as_os_str().len()).is_none_or(|(_, lasts)| *lasts)
+    }
+
+    /// The same for any absolute path. If it ends in a symbolic link, both the link and its target count.
+    pub(crate) fn leads_to_lasting(&self, path: &Path) -> io::Result<bool> {
+        let resolve = |path: &Path| as_owner_of(path, || path.canonicalize());
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Ok(self.is_lasting(&resolve(path)?));
+        };
+        let real = resolve(parent)?.join(name);
+        Ok(self.is_lasting(&real) || (real.is_symlink() && self.is_lasting(&resolve(&real)?)))
+    }
+
+    /// Whether every hard link to a stored file is stored too. No link can lead out of a mount.
+    pub(crate) fn has_all_links(&self) -> bool {
+        self.ignore.is_empty() && self.mounts.iter().any(|(point, _)| *point == self.root)
     }
 
     /// Whether a path in a stored directory is neither stored nor replaced.
@@ -55,7 +90,9 @@ impl Scope {
             return false;
         }
         // A database without its journal would be corrupt, so the two are stored together or not at all.
-        let database = sqlite::database_of(path).filter(|database| self.root.join(database).is_file());
+        let is_file =
+            |path: PathBuf| as_owner_of(&path, || path.metadata()).is_ok_and(|found| found.is_file());
+        let database = sqlite::database_of(path).filter(|database| is_file(self.root.join(database)));
         self.ignore.matches(database.filter(|_| !is_directory).unwrap_or(path), is_directory)
     }
 

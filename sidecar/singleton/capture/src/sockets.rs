@@ -3,12 +3,15 @@
 //! Every other socket waits, so a failed lookup costs time, never data.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
 
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::constants::{AF_INET, AF_INET6, IPPROTO_TCP, SOCK_STREAM};
 use netlink_packet_sock_diag::{SockDiagMessage, inet, unix};
+use outrigger_files::Inode;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
 /// How many of the gate's connections are looked up for one send. The program may not have accepted them yet.
@@ -24,7 +27,9 @@ pub(crate) type Connection = [SocketAddr; 2];
 #[derive(Debug)]
 pub(crate) struct Sockets {
     diagnostics: Diagnostics,
-    streams: Vec<u64>,
+    /// The standard output and error, whatever they are.
+    streams: Vec<Inode>,
+    stream_sockets: Vec<u64>,
     connections: HashMap<Connection, Option<u64>>,
     unidentified: VecDeque<Connection>,
     relayed: HashSet<u64>,
@@ -38,11 +43,13 @@ impl Sockets {
     pub(crate) fn new() -> Self {
         let streams =
             [rustix::fs::fstat(std::io::stdout().as_fd()), rustix::fs::fstat(std::io::stderr().as_fd())];
+        let streams = streams.into_iter().flatten();
         let is_socket =
             |stat: &rustix::fs::Stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_socket();
         Self {
             diagnostics: Diagnostics::new(),
-            streams: streams.into_iter().flatten().filter(is_socket).map(|stat| stat.st_ino).collect(),
+            stream_sockets: streams.clone().filter(is_socket).map(|stat| stat.st_ino).collect(),
+            streams: streams.map(|stat| Inode { device: stat.st_dev, number: stat.st_ino }).collect(),
             connections: HashMap::new(),
             unidentified: VecDeque::new(),
             relayed: HashSet::new(),
@@ -67,7 +74,18 @@ impl Sockets {
 
     /// Whether it is known without a lookup that a socket need not wait.
     pub(crate) fn passes(&self, socket: u64) -> bool {
-        self.relayed.contains(&socket) || self.internal.contains(&socket) || self.streams.contains(&socket)
+        self.relayed.contains(&socket)
+            || self.internal.contains(&socket)
+            || self.stream_sockets.contains(&socket)
+    }
+
+    pub(crate) fn is_stream(&self, inode: Inode) -> bool {
+        self.streams.contains(&inode)
+    }
+
+    /// Whether the gate may have a connection whose other end is not known yet.
+    pub(crate) fn has_unidentified(&self) -> bool {
+        self.connections.len() > self.relayed.len()
     }
 
     /// Whether a socket is the program's end of one of the gate's new connections. If not, the next survey examines it.
@@ -88,6 +106,23 @@ impl Sockets {
         }
         false
     }
+}
+
+/// Whether the kernel tells which TCP socket belongs to a connection, and which Unix socket is another one's peer.
+#[must_use]
+pub fn can_identify_sockets() -> [bool; 2] {
+    let diagnostics = Diagnostics::new();
+    let tcp = || {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let _client = TcpStream::connect(listener.local_addr()?)?;
+        let (server, client) = listener.accept()?;
+        io::Result::Ok(diagnostics.accepted([client, server.local_addr()?]).is_some())
+    };
+    let unix = || {
+        let (one, _other) = UnixStream::pair()?;
+        io::Result::Ok(diagnostics.unix_peer(rustix::fs::fstat(one)?.st_ino).is_some())
+    };
+    [tcp(), unix()].map(|found| found.unwrap_or(false))
 }
 
 /// Asks the kernel about one socket at a time (sock_diag(7)).
@@ -140,6 +175,7 @@ impl Diagnostics {
 
     /// The kernel responds within the call that sends the request.
     fn ask(&self, request: SockDiagMessage) -> Option<SockDiagMessage> {
+        outrigger_seccomp::observation().ok()?;
         let socket = self.0.as_ref()?;
         let mut header = NetlinkHeader::default();
         header.flags = NLM_F_REQUEST;

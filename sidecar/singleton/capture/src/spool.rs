@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use outrigger_files::{Extent, Names, Spool};
 use rustix::fs::OFlags;
 
-use crate::contents::open;
+use crate::contents::{as_owner_of, open};
 
 const MEMORY_BYTES: usize = 8 << 20;
 
@@ -41,7 +41,10 @@ impl Spool for FileSpool {
     fn keep(&mut self, bytes: &[u8]) -> io::Result<Extent> {
         let Some(directory) = &self.directory else { return Ok(Extent { offset: 0, length: bytes.len() }) };
         if self.memory.len() + bytes.len() > MEMORY_BYTES {
-            let file = self.file.take().map_or_else(|| tempfile::tempfile_in(directory), Ok)?;
+            let file = self
+                .file
+                .take()
+                .map_or_else(|| as_owner_of(directory, || tempfile::tempfile_in(directory)), Ok)?;
             self.file.insert(file).write_all_at(&self.memory, self.spilled)?;
             self.spilled += self.memory.len() as u64;
             self.memory.clear();

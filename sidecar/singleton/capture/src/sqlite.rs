@@ -14,6 +14,7 @@ use nix::libc;
 use outrigger_files::{Name, Names};
 
 pub use self::check::{Damage, check_all};
+use crate::contents::as_owner_of;
 use crate::error::DirectoryError;
 
 /// What SQLite appends to a database's name for its other files.
@@ -93,9 +94,7 @@ pub fn adopt_journals(root: &Path, paths: &[PathBuf]) -> Result<(), DirectoryErr
         };
         // Without the magic number it is an ordinary journal, which is played back. Without its first byte it counts as committed.
         let is_unfinished = paths.iter().any(|other| other.file_name() == name.file_name());
-        let mut options = OpenOptions::new();
-        let journal = options.write(true).custom_flags(libc::O_NOFOLLOW).open(&path);
-        journal
+        as_owner_of(&path, || OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(&path))
             .and_then(|journal| journal.write_all_at(&[0], if is_unfinished { end - 1 } else { 0 }))
             .map_err(DirectoryError::io(&path))?;
     }
@@ -112,9 +111,12 @@ pub(crate) fn database_of(path: &Path) -> Option<&Path> {
 
 /// Whether this is the index of a WAL. It is written through a mapping, and SQLite builds it again after a crash, so it is not stored.
 pub(crate) fn is_index(path: &Path) -> bool {
+    let has_wal = |wal: &Path| as_owner_of(wal, || wal.metadata()).is_ok();
+    let is_short = |error: io::Error| error.kind() == io::ErrorKind::UnexpectedEof;
     path.as_os_str().as_bytes().ends_with(INDEX.as_bytes())
-        && database_of(path).is_some_and(|database| sibling(database, WAL).exists())
-        && first_bytes(path).is_none_or(|first| matches!(u32::from_ne_bytes(first), 0 | INDEX_VERSION))
+        && database_of(path).is_some_and(|database| has_wal(&sibling(database, WAL)))
+        && read_start(path)
+            .map_or_else(is_short, |first| matches!(u32::from_ne_bytes(first), 0 | INDEX_VERSION))
 }
 
 pub(crate) fn is_database(path: &Path) -> bool {
@@ -143,10 +145,16 @@ fn sibling(database: &Path, suffix: &str) -> PathBuf {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)
+    as_owner_of(path, || {
+        OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)
+    })
 }
 
 fn first_bytes<const N: usize>(path: &Path) -> Option<[u8; N]> {
+    read_start(path).ok()
+}
+
+fn read_start<const N: usize>(path: &Path) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    open(path).and_then(|file| file.read_exact_at(&mut bytes, 0)).ok().map(|()| bytes)
+    open(path).and_then(|file| file.read_exact_at(&mut bytes, 0)).map(|()| bytes)
 }

@@ -6,22 +6,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_files::{Cut, Keys};
+use outrigger_files::{Cut, Keys, Taken};
 use outrigger_settings::files::Ignore;
 
 use super::*;
 
 fn follow(root: &Path) -> Capture {
     let mut capture = Capture::of_source(root, Ignore::default()).unwrap();
-    store(&mut capture);
+    capture.monitor.lead_until(Duration::MAX);
+    let taken = capture.take(u64::MAX, false).unwrap();
+    store(&mut capture, taken);
     capture
 }
 
 /// Returns how many bytes were staged.
-fn store(capture: &mut Capture) -> u64 {
+fn store(capture: &mut Capture, taken: Taken) -> u64 {
     let (staged, mut cut) = (capture.tree.staged_bytes(), Cut::at(0));
     while capture.next_transaction(&mut cut, &Keys::of("job")).unwrap().is_some() {}
-    capture.stored();
+    capture.stored(taken);
     staged
 }
 
@@ -39,11 +41,11 @@ fn the_audit_finds_and_stores_a_change_that_had_no_event() {
         .unwrap()
         .write_all_at(&[2], 9 << 19)
         .unwrap();
-    capture.take(u64::MAX, false).unwrap();
+    drop(capture.take(u64::MAX, false).unwrap());
     assert!(!capture.tree.has_changes());
     capture.begin_audit();
     while capture.is_auditing() {
-        capture.take(u64::MAX, true).unwrap();
+        drop(capture.take(u64::MAX, true).unwrap());
     }
     assert!(capture.tree.has_changes());
     assert_eq!(capture.findings(9).unreported, [Path::new("hidden")]);
@@ -59,8 +61,8 @@ fn renaming_a_directory_stages_one_entry_however_much_it_has() {
     let mut capture = follow(root.path());
     fs::create_dir(root.path().join("new")).unwrap();
     fs::rename(root.path().join("a"), root.path().join("new/a")).unwrap();
-    capture.take(u64::MAX, false).unwrap();
-    assert!(store(&mut capture) < 500);
+    let taken = capture.take(u64::MAX, false).unwrap();
+    assert!(store(&mut capture, taken) < 500);
     assert!(capture.paths().any(|path| path == *"new/a/b/299") && capture.paths().count() == 303);
 }
 
@@ -92,13 +94,16 @@ fn a_cut_waits_for_as_much_output_as_the_previous_one_has_released_but_not_beyon
     let root = tempfile::tempdir().unwrap();
     let mut capture = follow(root.path());
     let monitor = Arc::clone(&capture.monitor);
-    let respond = || monitor.after_store(Box::new(drop));
+    let respond = || {
+        fs::write(root.path().join("a"), "x").unwrap();
+        monitor.after_store(Box::new(drop));
+    };
     let mut cut_until = |deadline: Instant| {
-        capture.take(u64::MAX, false).unwrap();
+        let taken = capture.take(u64::MAX, false).unwrap();
         // This one has missed the cut.
         respond();
         monitor.expect_waiters(deadline);
-        store(&mut capture);
+        store(&mut capture, taken);
     };
     let never = Instant::now() + Duration::from_secs(60);
     respond();

@@ -10,7 +10,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use inotify::{EventMask, Inotify, WatchMask};
-use outrigger_files::{Changes, Event, Inode, WatchId};
+use outrigger_files::{Changes, Event, Evidence, Inode, WatchId};
+
+use crate::contents::as_owner_of;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// Watches are shared among all processes of a user on the node. Beyond this many files, counting begins anew.
@@ -39,6 +41,12 @@ pub(crate) struct Watcher {
     counted: HashSet<Inode>,
     /// Files with a hard link outside the directory. They keep their watch in the first queue.
     linked: HashMap<Inode, WatchId>,
+    /// Files that were linked into place, and so may have a writer whose name for them is removed. They keep their watch too.
+    unnamed: HashMap<Inode, WatchId>,
+    /// From this many of those on, the ones without a writer should end.
+    crowded_at: usize,
+    /// A mapping can be made unseen, so the directories are also watched for the opening of files.
+    is_blind: bool,
     /// The directories' watches in the second queue. Their events only keep the others apart.
     separators: HashSet<WatchId>,
     pub(crate) changes: Changes,
@@ -52,6 +60,9 @@ impl Watcher {
             files: Default::default(),
             counted: HashSet::new(),
             linked: HashMap::new(),
+            unnamed: HashMap::new(),
+            crowded_at: MAX_COUNTED,
+            is_blind: false,
             separators: HashSet::new(),
             changes: Changes::default(),
             buffer: vec![0; BUFFER_BYTES],
@@ -62,8 +73,42 @@ impl Watcher {
     pub(crate) fn watch_directory(&mut self, directory: &File) -> io::Result<WatchId> {
         let changes = WatchMask::MODIFY | WatchMask::CLOSE_WRITE | WatchMask::ATTRIB;
         let names = WatchMask::CREATE | WatchMask::DELETE | WatchMask::MOVE | WatchMask::DELETE_SELF;
+        let opens = if self.is_blind { WatchMask::OPEN } else { WatchMask::empty() };
         let [first, _] = &self.queues;
-        add(first, &own_path(directory), changes | names | WatchMask::EXCL_UNLINK)
+        add(first, &own_path(directory), changes | names | opens | WatchMask::EXCL_UNLINK)
+    }
+
+    pub(crate) const fn is_blind(&self) -> bool {
+        self.is_blind
+    }
+
+    /// Says whether [`Self::watch_directory`] includes the opening of files from now on.
+    pub(crate) const fn set_blind(&mut self, is_blind: bool) {
+        self.is_blind = is_blind;
+    }
+
+    /// A file may be mapped now, and nobody knows which. The next round watches each directory anew, and looks at all its files.
+    pub(crate) const fn become_blind(&mut self) {
+        self.changes.is_incomplete |= !self.is_blind;
+        self.is_blind = true;
+    }
+
+    /// The files that have been closed so far may have been mapped unseen.
+    pub(crate) const fn doubt_closed(&mut self) {
+        self.changes.doubts_closed = true;
+    }
+
+    /// Drops the events so far that say that these names were opened.
+    pub(crate) fn forget_opens(&mut self, names: impl Iterator<Item = (WatchId, Vec<u8>)>) {
+        self.drain();
+        for name in names {
+            self.changes.opened.remove(&name);
+        }
+    }
+
+    pub(crate) fn has_more_than_opens(&mut self) -> bool {
+        self.drain();
+        self.changes.has_more_than_opens()
     }
 
     pub(crate) fn unwatch_directory(&mut self, watch: WatchId) {
@@ -79,14 +124,31 @@ impl Watcher {
         Ok(self.linked.insert(inode, watch) != Some(watch))
     }
 
-    /// Watches a file that was linked into place, until counting begins anew. Its writer may still have it open under a removed name.
-    pub(crate) fn watch_for_now(&mut self, inode: Inode, file: &File) {
+    /// Watches a file that was linked into place.
+    pub(crate) fn watch_unnamed(&mut self, inode: Inode, file: &File) -> io::Result<()> {
         let ([first, _], [files, _]) = (&self.queues, &mut self.files);
-        if files.len().saturating_sub(self.linked.len()) <= MAX_COUNTED
-            && let Ok(watch) = add(first, &own_path(file), WatchMask::MODIFY | WatchMask::ATTRIB)
-        {
-            files.insert(watch, inode);
-        }
+        let watch = add(first, &own_path(file), WatchMask::MODIFY | WatchMask::ATTRIB)?;
+        files.insert(watch, inode);
+        self.unnamed.insert(inode, watch);
+        Ok(())
+    }
+
+    pub(crate) fn watched_unnamed(&self) -> Vec<Inode> {
+        self.unnamed.keys().copied().collect()
+    }
+
+    /// Its watch ends with the next [`Self::stop_counting`].
+    pub(crate) fn unwatch_unnamed(&mut self, inode: Inode) {
+        self.unnamed.remove(&inode);
+    }
+
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.unnamed.len() >= self.crowded_at
+    }
+
+    /// This many of those watches are still needed.
+    pub(crate) fn make_room_beyond(&mut self, needed: usize) {
+        self.crowded_at = MAX_COUNTED.max(2 * needed);
     }
 
     pub(crate) fn is_counted(&self, inode: Inode) -> bool {
@@ -109,18 +171,26 @@ impl Watcher {
         self.counted.remove(&inode);
     }
 
-    pub(crate) fn has_events(&self) -> bool {
+    /// What the events and the calls say about the time since they were last taken.
+    pub(crate) fn evidence(&mut self) -> Evidence {
+        // The last cut has opened directories, which changes nothing.
+        if self.is_blind {
+            self.drain();
+        }
         let [first, _] = &self.queues;
-        !self.changes.is_empty() || rustix::io::ioctl_fionread(first) != Ok(0)
+        let noted = if self.changes.is_empty() { Evidence::Unchanged } else { Evidence::Changed };
+        noted.and(|| Evidence::of(rustix::io::ioctl_fionread(first).map(|bytes| bytes > 0)))
     }
 
     /// Reads the queues, and returns all that has happened.
     pub(crate) fn take(&mut self) -> Changes {
         self.drain();
         let [files, _] = &self.files;
-        if files.len().saturating_sub(self.linked.len()).max(self.separators.len()) > MAX_COUNTED {
+        let kept = self.linked.len() + self.unnamed.len();
+        if files.len().saturating_sub(kept).max(self.separators.len()) > MAX_COUNTED {
             self.stop_counting();
         }
+        self.changes.doubts_closed |= self.is_blind;
         std::mem::take(&mut self.changes)
     }
 
@@ -140,6 +210,11 @@ impl Watcher {
                     // If the second queue overflows, the counts disagree.
                     self.changes.has_overflowed |= index == 0 && event.mask.contains(EventMask::Q_OVERFLOW);
                     match (event.name, files.get(&watch).copied()) {
+                        (name, _) if event.mask.contains(EventMask::OPEN) => {
+                            let is_wanted = self.is_blind && !event.mask.contains(EventMask::ISDIR);
+                            let name = name.filter(|_| is_wanted).map(|name| name.as_bytes().to_vec());
+                            name.into_iter().for_each(|name| self.changes.note_open(watch, name));
+                        }
                         (Some(name), _) if index == 0 => {
                             self.changes.note(
                                 watch,
@@ -150,7 +225,11 @@ impl Watcher {
                         (None, Some(inode)) if event.mask.contains(EventMask::IGNORED) => {
                             files.remove(&watch);
                             self.counted.remove(&inode);
-                            self.linked.retain(|_, other| index > 0 || *other != watch);
+                            for kept in [&mut self.linked, &mut self.unnamed] {
+                                if index == 0 && kept.get(&inode) == Some(&watch) {
+                                    kept.remove(&inode);
+                                }
+                            }
                         }
                         (None, Some(inode)) => {
                             let counts = &mut self.changes.inodes.entry(inode).or_default().modified;
@@ -173,8 +252,11 @@ impl Watcher {
     pub(crate) fn take_named(&mut self) -> Option<Vec<Named>> {
         let ([first, _], mut named) = (&mut self.queues, Vec::new());
         while named.len() <= MAX_NAMED {
-            let Ok(events) = first.read_events(&mut self.buffer) else { return Some(named) };
-            for event in events {
+            let events = match first.read_events(&mut self.buffer) {
+                Ok(events) => events,
+                Err(error) => return (error.kind() == io::ErrorKind::WouldBlock).then_some(named),
+            };
+            for event in events.filter(|event| !event.mask.contains(EventMask::OPEN)) {
                 if event.mask.contains(EventMask::Q_OVERFLOW) {
                     return None;
                 }
@@ -194,11 +276,23 @@ impl Watcher {
         !self.linked.is_empty()
     }
 
-    pub(crate) fn stop_counting(&mut self) {
+    /// Keeps only the directories' watches, for a directory that has no [links](Self::has_linked).
+    pub(crate) fn end_run(&mut self) {
+        (self.unnamed, self.crowded_at) = (HashMap::new(), MAX_COUNTED);
+        self.stop_counting();
+    }
+
+    /// Returns whether that has freed a watch.
+    pub(crate) fn stop_counting(&mut self) -> bool {
+        // The queued events of a watch could not be told apart afterwards.
+        self.drain();
+        let mut has_freed = !self.separators.is_empty();
         self.counted.clear();
         for (index, (queue, files)) in self.queues.iter().zip(&mut self.files).enumerate() {
             files.retain(|watch, inode| {
-                let stays = index == 0 && self.linked.contains_key(inode);
+                let stays =
+                    index == 0 && (self.linked.contains_key(inode) || self.unnamed.contains_key(inode));
+                has_freed |= !stays;
                 if !stays {
                     remove(queue, *watch);
                 }
@@ -209,6 +303,7 @@ impl Watcher {
         for watch in self.separators.drain() {
             remove(second, watch);
         }
+        has_freed
     }
 }
 
@@ -230,7 +325,8 @@ pub(crate) fn own_path(file: &File) -> std::path::PathBuf {
 }
 
 fn add(queue: &Inotify, path: &Path, mask: WatchMask) -> io::Result<WatchId> {
-    Ok(queue.watches().add(path, mask)?.get_watch_descriptor_id())
+    outrigger_seccomp::observation()?;
+    Ok(as_owner_of(path, || queue.watches().add(path, mask))?.get_watch_descriptor_id())
 }
 
 /// The kernel may have removed the watch already, with its file.

@@ -7,9 +7,10 @@
 //! of one write then differ from their neighbors. Two writes look like one only if they overtake each other within both queues, which
 //! the tests below establish by trying every order.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use outrigger_settings::files::Cause;
 use rangemap::RangeSet;
 use serde::{Deserialize, Serialize};
 
@@ -56,16 +57,17 @@ pub enum Doubt {
     /// These bytes.
     Ranges(RangeSet<u64>),
     /// All of it.
-    All,
+    All(Cause),
 }
 
 impl Doubt {
     /// Adds another doubt about the same file.
     pub fn merge(&mut self, other: Self) {
         match (&mut *self, other) {
-            (Self::All, _) | (_, Self::Entry) => {}
+            (Self::All(own), Self::All(cause)) => *own = cause.max(*own),
+            (Self::All(_), _) | (_, Self::Entry) => {}
             (Self::Ranges(own), Self::Ranges(ranges)) => own.extend(ranges),
-            (Self::Entry | Self::Ranges(_), other @ (Self::Ranges(_) | Self::All)) => *self = other,
+            (Self::Entry | Self::Ranges(_), other @ (Self::Ranges(_) | Self::All(_))) => *self = other,
         }
     }
 }
@@ -83,12 +85,20 @@ pub struct NameChanges {
     pub modified: u64,
     /// Whether it was modified since a writer last closed it, if the events tell.
     pub is_open: Option<bool>,
+    /// A writer has closed it. One that the filter does not see may have used a mapping.
+    pub was_closed: bool,
 }
 
 impl NameChanges {
     /// A name that was found by listing its directory.
-    pub const FOUND: Self =
-        Self { is_relinked: true, is_unknown: true, may_be_link: true, modified: 0, is_open: None };
+    pub const FOUND: Self = Self {
+        is_relinked: true,
+        is_unknown: true,
+        may_be_link: true,
+        modified: 0,
+        is_open: None,
+        was_closed: false,
+    };
 
     /// Adds later events of the same name.
     pub fn merge(&mut self, later: Self) {
@@ -96,6 +106,7 @@ impl NameChanges {
         self.is_unknown |= later.is_unknown;
         self.may_be_link |= later.may_be_link;
         self.modified += later.modified;
+        self.was_closed |= later.was_closed;
         self.is_open = later.is_open.or(self.is_open);
     }
 }
@@ -111,6 +122,8 @@ pub struct InodeChanges {
     pub modified: [u64; 2],
     /// It may have changed in a way that no call describes.
     pub is_unknown: bool,
+    /// A call has written to it while its events were not counted, and has therefore recorded no range.
+    pub is_uncounted: bool,
     /// A call has found it empty, or emptied it.
     pub was_empty: bool,
 }
@@ -126,15 +139,21 @@ impl InodeChanges {
     /// Whether the program has called for this file.
     #[must_use]
     pub const fn has_calls(&self) -> bool {
-        self.calls > 0 || self.is_unknown
+        self.calls > 0 || self.is_unknown || self.is_uncounted
     }
 
     /// What must be compared, given the events of all the file's names.
     #[must_use]
     pub fn doubt(self, names: NameChanges) -> Doubt {
         let [first, second] = self.modified;
-        if self.is_unknown || names.is_unknown || [names.modified, first, second] != [self.calls; 3] {
-            Doubt::All
+        if self.is_unknown {
+            Doubt::All(Cause::Unknown)
+        } else if names.is_unknown {
+            Doubt::All(Cause::New)
+        } else if self.is_uncounted {
+            Doubt::All(Cause::Uncounted)
+        } else if [names.modified, first, second] != [self.calls; 3] {
+            Doubt::All(Cause::Unexplained)
         } else if self.calls == 0 && self.ranges.is_empty() {
             Doubt::Entry
         } else {
@@ -150,8 +169,14 @@ pub struct Changes {
     pub names: HashMap<(WatchId, Vec<u8>), NameChanges>,
     /// By file, whether it is stored or not.
     pub inodes: HashMap<Inode, InodeChanges>,
+    /// The names that somebody has opened. They are watched for that only while a mapping could be made unseen.
+    pub opened: HashSet<(WatchId, Vec<u8>)>,
     /// Events were lost.
     pub has_overflowed: bool,
+    /// Any file may have been opened or linked without an event.
+    pub is_incomplete: bool,
+    /// A writer that has closed a file may have mapped it unseen.
+    pub doubts_closed: bool,
     /// The events of each unfinished rename's first name.
     moving: HashMap<u32, NameChanges>,
 }
@@ -160,14 +185,27 @@ impl Changes {
     /// Whether nothing has happened.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.names.is_empty() && self.inodes.is_empty() && !self.has_overflowed
+        self.opened.is_empty() && !self.has_more_than_opens()
+    }
+
+    /// Whether anything has happened that changes a file by itself.
+    #[must_use]
+    pub fn has_more_than_opens(&self) -> bool {
+        !self.names.is_empty() || !self.inodes.is_empty() || self.has_overflowed || self.is_incomplete
+    }
+
+    /// Somebody has opened this name.
+    pub fn note_open(&mut self, directory: WatchId, name: Vec<u8>) {
+        if self.opened.len() >= MAX_NAMES {
+            (self.opened, self.is_incomplete) = (HashSet::new(), true);
+        }
+        self.opened.insert((directory, name));
     }
 
     /// Takes the next event of a directory's watch.
     pub fn note(&mut self, directory: WatchId, name: Vec<u8>, event: Event) {
         if self.names.len() >= MAX_NAMES {
-            *self =
-                Self { has_overflowed: true, inodes: std::mem::take(&mut self.inodes), ..Self::default() };
+            (self.names, self.moving, self.has_overflowed) = (HashMap::new(), HashMap::new(), true);
         }
         let changes = self.names.entry((directory, name)).or_default();
         match event {
@@ -177,7 +215,7 @@ impl Changes {
                 return;
             }
             Event::Closed => {
-                changes.is_open = Some(false);
+                (changes.is_open, changes.was_closed) = (Some(false), true);
                 return;
             }
             Event::Described => return,
@@ -191,6 +229,7 @@ impl Changes {
                 let from = self.moving.remove(&cookie).unwrap_or(NameChanges::FOUND);
                 changes.is_unknown |= from.is_unknown || from.modified > 0;
                 changes.may_be_link |= from.may_be_link;
+                changes.was_closed |= from.was_closed;
             }
         }
         // The earlier writes were to another file, so they cannot be counted.
@@ -241,7 +280,9 @@ mod tests {
                         .any(|call| begin <= call * STEPS + queue * 2 + 1 && end > call * STEPS + queue * 2)
                 };
                 for drained_after in 0..=length {
-                    if doubt_after(&schedule, calls as u64, drained_after, [0, 1]) != Doubt::All {
+                    if doubt_after(&schedule, calls as u64, drained_after, [0, 1])
+                        != Doubt::All(Cause::Unexplained)
+                    {
                         assert!(overlaps(0) && overlaps(1), "{schedule:?}");
                         missed += 1;
                     }
@@ -255,7 +296,7 @@ mod tests {
     fn a_whole_outside_write_is_noticed_wherever_the_program_is_preempted() {
         for at in 0..=2 * STEPS {
             let schedule: Vec<bool> = (0..3 * STEPS).map(|time| (at..at + STEPS).contains(&time)).collect();
-            assert_eq!(doubt_after(&schedule, 2, usize::MAX, [0, 1]), Doubt::All, "{at}");
+            assert_eq!(doubt_after(&schedule, 2, usize::MAX, [0, 1]), Doubt::All(Cause::Unexplained), "{at}");
         }
     }
 

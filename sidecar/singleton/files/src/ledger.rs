@@ -165,6 +165,9 @@ impl<W> Ledger<W> {
 
     fn release(&mut self, now: Duration) -> Vec<W> {
         let (stored, leads) = (self.stored, now < self.leads_until);
-        self.waiting.extract_if(.., |(number, _)| leads && *number <= stored).map(|(_, output)| output).collect()
+        self.waiting
+            .extract_if(.., |(number, _)| leads && *number <= stored)
+            .map(|(_, output)| output)
+            .collect()
     }
 }

@@ -3,6 +3,7 @@
 //! A *cut* is the state of the directory at one moment. [`Changes`] says what must be read to get it, and [`Names`] says where each file
 //! is. [`Tree`] compares what was read with what is stored, and turns the difference into a [`Cut`]. [`Writer`] guards each transaction
 //! of that cut. [`Loader`] reads a state back or follows it, and [`Known`] decides whether a program may start from it.
+//! [`Ledger`] decides when the program's output may leave.
 
 mod changes;
 mod cut;
@@ -10,6 +11,7 @@ mod hashes;
 mod index;
 mod known;
 mod layout;
+mod ledger;
 mod legacy;
 mod load;
 mod names;
@@ -26,6 +28,7 @@ pub use hashes::{Hashes, Piece};
 pub use index::Provenance;
 pub use known::{Known, Position, Refusal, Start};
 pub use layout::{ALL_FILES, BLOCK_BYTES, CHUNK_BYTES, ChunkId, FORMAT, Head, Keys, LoadError};
+pub use ledger::{Evidence, Ledger, Taken, Verdict};
 pub use load::{Loaded, Loader, Read};
 pub use names::{Difference, Names};
 pub use record::{Entry, Kind, Name, Patch, ROOT};

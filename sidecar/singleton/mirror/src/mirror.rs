@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outrigger_capture::{Capture, DirectoryError, Monitor, compare_file, held_files, sqlite};
+use outrigger_capture::{Capture, CaptureError, DirectoryError, Monitor, compare_file, held_files, sqlite};
 use outrigger_files::{ChunkId, Cut, Head, Keys, Kind, Loaded, Loader, Provenance, Tree};
 use rangemap::RangeSet;
 
@@ -63,6 +63,7 @@ impl Mirror {
         if !was_watching {
             mirror.compare(&scope.root, difference.first_new)?;
         }
+        mirror.witness.is_watching &= mirror.witness.unwatched.is_none();
         Ok(mirror)
     }
 
@@ -110,6 +111,12 @@ impl Mirror {
     #[must_use]
     pub fn is_verified(&self) -> bool {
         self.witness.is_watching && self.witness.doubt.is_none() && self.stale.is_empty()
+    }
+
+    /// Why the node cannot watch all of it. No run could store its changes.
+    #[must_use]
+    pub const fn unwatched(&self) -> Option<&CaptureError> {
+        self.witness.unwatched.as_ref()
     }
 
     /// Whether chunks must be loaded again.

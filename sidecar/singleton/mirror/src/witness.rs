@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use outrigger_capture::{Monitor, Named, Namespace, inode_of};
+use outrigger_capture::{CaptureError, Monitor, Named, Namespace, inode_of};
 use outrigger_files::{Entry, Event, Name, Names, ROOT};
 
 /// The queue holds 16,384 events by default, and a change causes at most six.
@@ -33,6 +33,8 @@ pub struct Witness {
     pub(crate) is_watching: bool,
     /// Why the directory may not have the state, as a sentence.
     pub(crate) doubt: Option<String>,
+    /// Why a directory has no watch, if the node has none left.
+    pub(crate) unwatched: Option<CaptureError>,
     /// The directory has the stored names, none of which is ignored here, and otherwise only ignored ones.
     pub(crate) is_exact: bool,
     /// How many events are still expected, by the last component of the path.
@@ -48,12 +50,22 @@ impl Witness {
     }
 
     pub(crate) fn of(namespace: Namespace, is_watching: bool) -> Self {
-        Self { namespace, is_watching, doubt: None, is_exact: true, expected: HashMap::new(), unheard: 0 }
+        Self {
+            namespace,
+            is_watching,
+            doubt: None,
+            unwatched: None,
+            is_exact: true,
+            expected: HashMap::new(),
+            unheard: 0,
+        }
     }
 
     pub(crate) fn watch(&mut self, relative: &Path, file: u64) {
-        if let Err(error) = self.namespace.adopt_directory(file, relative) {
-            self.doubt.get_or_insert_with(|| error.to_string());
+        match self.namespace.adopt_directory(file, relative) {
+            Ok(()) => {}
+            Err(error @ CaptureError::Watch { .. }) => drop(self.unwatched.get_or_insert(error)),
+            Err(error) => drop(self.doubt.get_or_insert_with(|| error.to_string())),
         }
     }
 

@@ -81,7 +81,8 @@ impl<K: Keyspace> Adoption<'_, K> {
         let mut capture = Capture::of_copy(self.root, self.ignore, tree, self.scratch)?;
         let quota = store.keyspace.quota().await.unwrap_or(u64::MAX);
         if is_last {
-            capture.take(quota, false)?;
+            // No output waits for it.
+            drop(capture.take(quota, false)?);
             if let Some(path) = capture.paths().find(|path| sqlite::is_locked(&self.root.join(path))) {
                 return Err(CaptureError::Changing(path).into());
             }
@@ -119,12 +120,14 @@ impl<K: Keyspace> Adoption<'_, K> {
             is_disposable: true,
             routes: Vec::new(),
             is_gate_only: true,
+            keeps_dumpable: false,
+            shares_volume: false,
             waits_for_import: false,
             owner: None,
             program_version: None,
             log,
         };
-        let files = Files::new(options, self.store.keyspace.clone())?;
+        let files = Files::new(options, self.store.keyspace.clone(), false)?;
         // Without it, all files are downloaded.
         drop(fs::copy(self.scratch.join(INDEX), files.directory.index_path()));
         let (mut store, on_failure) = (self.store.clone(), &mut give_up_after(ATTEMPTS));

@@ -1,16 +1,16 @@
 //! What a candidate keeps between its runs.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use outrigger_capture::{Directory, Monitor};
 use outrigger_gate::Route;
-use outrigger_mirror::Mirror;
-use outrigger_seccomp::check_filter;
+use outrigger_seccomp::{Observation, Thread, check_filter};
 use outrigger_settings::files::Ignore;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::directory_thread::Run;
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
 use crate::status::Status;
@@ -31,6 +31,10 @@ pub struct Options {
     pub routes: Vec<Route>,
     /// The program runs without the filter.
     pub is_gate_only: bool,
+    /// A process of the program that changes its user is made dumpable again.
+    pub keeps_dumpable: bool,
+    /// Another container can write to a persistent volume of the program.
+    pub shares_volume: bool,
     /// While nothing is stored, or only the files of another owner, the program does not start.
     pub waits_for_import: bool,
     /// See [`Store::owner`].
@@ -55,28 +59,41 @@ pub struct Files<K> {
     pub(crate) wanted: Arc<Notify>,
     /// The next run's monitor. A node has few inotify instances, and a standby must not find that out only at the failover.
     pub(crate) spare: Mutex<Option<Arc<Monitor>>>,
-    /// What the directory has. Its lock entitles the standby's thread or a beginning run to change the directory.
-    pub(crate) mirror: tokio::sync::Mutex<Option<Mirror>>,
+    pub(crate) observation: Observation,
+    pub(crate) directory_thread: OnceLock<Thread>,
+    /// A run that this thread has not begun yet.
+    pub(crate) next_run: Arc<Mutex<Option<Run>>>,
+    pub(crate) has_next_run: Notify,
 }
 
 impl<K: Keyspace> Files<K> {
-    /// Checks what it can before the election.
+    /// Checks what it can before the election. `may_trace` says whether the node lets this process trace its descendants.
     ///
     /// # Errors
     /// If a port, the directory or the filter cannot be used.
-    pub fn new(options: Options, keyspace: K) -> Result<Arc<Self>, FilesError> {
+    pub fn new(options: Options, keyspace: K, may_trace: bool) -> Result<Arc<Self>, FilesError> {
         options.routes.iter().map(|route| route.listen()).collect::<Result<Vec<_>, _>>()?;
         let has_no_new_privs = !options.is_gate_only && check_filter()?;
-        let Options { root, election, ignore, is_disposable, .. } = &options;
+        let Options { root, election, ignore, is_disposable, shares_volume, .. } = &options;
+        let directory = Directory::claim(root, election, ignore.clone(), *is_disposable, *shares_volume)?;
+        let observation = Observation {
+            is_filtered: !options.is_gate_only,
+            reports_names: directory.has_lasting(),
+            may_trace,
+            keeps_dumpable: options.keeps_dumpable,
+        };
         let files = Self {
             status: Status::new(options.log),
             has_no_new_privs,
-            directory: Directory::claim(root, election, ignore.clone(), *is_disposable)?,
+            directory,
             store: Store { owner: options.owner.clone(), ..Store::new(keyspace, election) },
             options,
             wanted: Arc::default(),
             spare: Mutex::default(),
-            mirror: tokio::sync::Mutex::default(),
+            observation,
+            directory_thread: OnceLock::new(),
+            next_run: Arc::default(),
+            has_next_run: Notify::new(),
         };
         files.next_monitor()?;
         Ok(Arc::new(files))
@@ -87,8 +104,8 @@ impl<K: Keyspace> Files<K> {
         let (mut spare, wanted) = (self.spare.lock(), Arc::clone(&self.wanted));
         // A run that was given up before it began has not replaced its monitor.
         spare.take_if(|monitor| monitor.is_ended());
-        let monitor =
-            spare.take().map_or_else(|| self.directory.monitor(Box::new(move || wanted.notify_one())), Ok)?;
+        let new = || self.directory.monitor(self.status.meter.clone(), Box::new(move || wanted.notify_one()));
+        let monitor = spare.take().map_or_else(new, Ok)?;
         Ok(Arc::clone(spare.insert(monitor)))
     }
 }

@@ -67,6 +67,9 @@ pub enum FilesError {
         "no files are stored for the election {0:?}: check --election, which is the name that was given to `outrigger elect`"
     )]
     NothingStored(String),
+    /// A thread that receives the program's calls has ended.
+    #[error("the program's calls are no longer received ({0}): check the limits of open files and processes")]
+    Calls(io::Error),
     /// A thread, a socket or a temporary file cannot be used.
     #[error(
         "the files cannot be served ({0}): check the limits of open files and processes, and the volume's free space"

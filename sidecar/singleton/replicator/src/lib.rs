@@ -1,17 +1,19 @@
 //! Stores a singleton's files in the cluster (docs/internals/adr/0029-singleton-files.md).
 //!
-//! [`Files`] is what a candidate keeps between its runs, when a thread follows the stored files into its directory. Each run has a
-//! [`Session`] with a thread that stores the changes.
+//! [`Files`] is what a candidate keeps between its runs. One thread follows the stored files into its directory, and stores the changes
+//! during each run's [`Session`].
 //! [`import`], [`Adoption`] and [`Download`] move files in and out. All reach the cluster through a [`Keyspace`], usually [`Members`].
 
 mod adoption;
 mod candidate;
+mod directory_thread;
 mod download;
 mod error;
 mod follow;
 mod import;
 mod keyspace;
 mod members;
+mod node;
 mod owner;
 mod prepare;
 mod quota;

@@ -37,6 +37,7 @@ impl<K: Keyspace> Files<K> {
     pub(crate) async fn prepare(
         &self,
         store: &mut Store<K>,
+        mirror: &mut Option<Mirror>,
         monitor: &Arc<Monitor>,
     ) -> Result<Prepared, FilesError> {
         let mut on_failure = |failure: Failure| {
@@ -44,13 +45,13 @@ impl<K: Keyspace> Files<K> {
                 .failed(&format!("the program is not started, because its files cannot be read: {failure}"));
             Ok(())
         };
-        let (mut mirror, mut standby) = (self.mirror.lock().await, Standby::new(self));
+        let mut standby = Standby::new(self);
         loop {
             let moment = store.moment(0, &mut on_failure).await?;
             let head = moment.head.clone();
             if let Some(import) = store.get(store.keys.import(), &mut on_failure).await? {
                 self.status.block(store.why_importing(&import));
-                self.follow_import(&mut standby, &mut mirror).await;
+                self.follow_import(&mut standby, mirror).await;
                 sleep(IMPORT_PAUSE).await;
                 continue;
             }

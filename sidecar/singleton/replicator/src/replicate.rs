@@ -1,14 +1,13 @@
 //! One run's work on the files: stores each change, and lets the output go that has waited for it.
 //!
-//! It has a thread of its own, because it reads files with blocking calls. One cut is in flight at a time, and all output that arrives
-//! meanwhile shares the next.
+//! One cut is in flight at a time. Output that follows a further change shares the next one.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_capture::{Capture, CaptureError, Monitor, is_planted};
-use outrigger_files::{Cut, Fence, Head, Known, Operation, Position, Provenance, Transaction, Writer};
+use outrigger_capture::{Capture, CaptureError, Monitor};
+use outrigger_files::{Cut, Fence, Head, Known, Operation, Position, Provenance, Taken, Transaction, Writer};
 use outrigger_mirror::Mirror;
 use outrigger_settings::files::Upgrade;
 use tokio::time::{sleep, timeout};
@@ -30,13 +29,15 @@ const MAX_GATHERING: Duration = Duration::from_millis(10);
 /// How often a leader checks for an import and for deleted keys, and updates its warnings.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
-/// The pause after a failure that needs a person.
-const BLOCKED_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a failed cut, and how far it grows while the failure needs a person.
+const FAILED_PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 /// How many changes of the program's version are remembered.
 const MAX_UPGRADES: usize = 8;
 
 pub(crate) struct Replicator<'a, K: Keyspace> {
     files: &'a Files<K>,
+    /// It gets what the directory has when the run ends, if that is known.
+    mirror: &'a mut Option<Mirror>,
     monitor: Arc<Monitor>,
     store: Store<K>,
     fence: Fence,
@@ -52,15 +53,18 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     /// Brings the directory to the stored state. If nothing is stored, or format 1 is, it stores the directory as a new generation.
     pub(crate) async fn start(
         files: &'a Files<K>,
+        kept: &'a mut Option<Mirror>,
         monitor: Arc<Monitor>,
         fence: Fence,
     ) -> Result<Self, FilesError> {
         let mut store = files.store.clone();
-        let Prepared { mut mirror, head_revision, dropped } = files.prepare(&mut store, &monitor).await?;
+        let Prepared { mut mirror, head_revision, dropped } =
+            files.prepare(&mut store, kept, &monitor).await?;
         let (cluster, mut cleanup) = (mirror.provenance.cluster, std::mem::take(&mut mirror.cleanup));
         files.status.progressed();
         let mut replicator = Self {
             files,
+            mirror: kept,
             quota: store.keyspace.quota().await.unwrap_or(u64::MAX),
             writer: Writer::new(store.keys.clone(), fence.clone(), head_revision),
             capture: mirror.into_capture(),
@@ -71,6 +75,9 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             held_for: Duration::ZERO,
         };
         replicator.report_head();
+        if files.options.is_gate_only {
+            replicator.capture.begin_blind()?;
+        }
         // This proves that nobody has written since the files were read.
         let revision = replicator.commit(Transaction::default()).await?;
         replicator.advance(&mut cleanup).await?;
@@ -95,6 +102,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         loop {
             let pause = CUT_INTERVAL.max(self.held_for * UNWANTED_SHARE).min(CHECK_INTERVAL);
             timeout(pause, self.files.wanted.notified()).await.unwrap_or_default();
+            self.monitor.check().map_err(FilesError::Calls)?;
             self.monitor.gather();
             if audited_at.elapsed() >= AUDIT_INTERVAL {
                 audited_at = Instant::now();
@@ -127,29 +135,35 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     /// Stores all changes so far, and releases the output that has waited for them.
     pub(crate) async fn store_changes(&mut self, audits: bool) -> Result<(), FilesError> {
         let began = Instant::now();
-        loop {
-            match self.take_cut(audits).await {
-                Ok(()) => break,
-                Err(error @ FilesError::Capture(CaptureError::Changing(_) | CaptureError::Missing(_))) => {
-                    self.files.status.failed(&format!("responses wait, because {error}"));
-                    sleep(CUT_INTERVAL / 5).await;
-                }
+        let ([mut pause, longest_pause], status) = (FAILED_PAUSES, &self.files.status);
+        let taken = loop {
+            let result = self.take_cut(audits).await;
+            let is_of_node =
+                |error: &&FilesError| matches!(error, FilesError::Capture(it) if it.is_fault_of_node());
+            status.note_fault(result.as_ref().err().filter(is_of_node).map(ToString::to_string));
+            match result {
+                Ok(taken) => break self.capture.release_if_planted(taken),
+                Err(
+                    error @ FilesError::Capture(
+                        CaptureError::Changing(_) | CaptureError::Restless(_) | CaptureError::Missing(_),
+                    ),
+                ) => status.failed(&format!("responses wait, because {error}")),
                 Err(error @ (FilesError::Capture(_) | FilesError::Limit(_))) => {
-                    self.files.status.block(&format!("responses wait, because {error}"));
-                    sleep(BLOCKED_PAUSE).await;
+                    status.block(&format!("responses wait, because {error}"));
+                    pause = longest_pause.min(pause * 2);
                 }
                 Err(error) => return Err(error),
             }
+            sleep(pause).await;
             // An import must be able to replace files that cannot be stored, and a raised quota must be noticed.
             self.check_fence().await?;
-        }
+        };
         let mut cut = Cut::default();
-        if is_planted("early-release") {
-            self.capture.release_output();
-        }
         if self.capture.tree.has_changes() {
+            let bytes = self.capture.tree.staged_bytes();
             cut = Cut::at(unix_time());
             self.advance(&mut cut).await?;
+            status.meter.note_cut(bytes);
             let Head { origin, cut, .. } = *self.capture.tree.head();
             let latest = Some(Position { cluster: self.cluster, origin, cut });
             // The program may be removing the directory. The next check writes the marks again.
@@ -157,7 +171,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             self.report_head();
         }
         self.monitor.expect_waiters(Instant::now() + began.elapsed().min(MAX_GATHERING));
-        self.capture.stored();
+        self.capture.stored(taken);
         self.files.status.progressed();
         // The garbage is deleted while the output is on its way.
         self.advance(&mut cut).await?;
@@ -171,16 +185,16 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         Provenance { cluster: self.cluster, next_revision: self.writer.head_revision() + 1 }
     }
 
-    async fn take_cut(&mut self, audits: bool) -> Result<(), FilesError> {
+    async fn take_cut(&mut self, audits: bool) -> Result<Taken, FilesError> {
         let began = Instant::now();
         let taken = self.capture.take(self.quota, audits);
         self.held_for = began.elapsed();
-        taken?;
-        if !self.capture.tree.has_changes() {
-            return Ok(());
+        let taken = taken?;
+        if self.capture.tree.has_changes() {
+            let on_failure = &mut report_to(&self.files.status);
+            self.store.reserve(&mut self.writer, &mut self.capture.tree, self.quota, on_failure).await?;
         }
-        let on_failure = &mut report_to(&self.files.status);
-        self.store.reserve(&mut self.writer, &mut self.capture.tree, self.quota, on_failure).await
+        Ok(taken)
     }
 
     async fn advance(&mut self, cut: &mut Cut) -> Result<(), FilesError> {
@@ -204,8 +218,14 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     async fn check(&mut self) -> Result<(), FilesError> {
         drop(self.files.directory.repair_marks());
-        let tree = &self.capture.tree;
-        self.files.status.set_findings(&self.capture.findings(NAMED_FILES), tree.needed_bytes(), self.quota);
+        let (tree, status) = (&self.capture.tree, &self.files.status);
+        status.note_disk(self.files.directory.check_disk().err().map(|error| error.to_string()));
+        status.set_findings(
+            &self.capture.findings(NAMED_FILES),
+            tree.needed_bytes(),
+            self.quota,
+            self.files.observation,
+        );
         let Ok(count) = self.store.count(tree.head().generation, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {
             return Ok(());
@@ -261,10 +281,7 @@ impl<K: Keyspace> Drop for Replicator<'_, K> {
         // A monitor serves one run.
         self.files.spare.lock().take();
         let (next, provenance) = (self.files.next_monitor().ok(), self.provenance());
-        let mirror = next.and_then(|next| Mirror::after_run(&mut self.capture, next, provenance));
-        if let Ok(mut kept) = self.files.mirror.try_lock() {
-            *kept = mirror;
-        }
+        *self.mirror = next.and_then(|next| Mirror::after_run(&mut self.capture, next, provenance));
     }
 }
 

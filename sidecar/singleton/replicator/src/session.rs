@@ -1,22 +1,25 @@
-//! The wrapper's handle on the thread that stores one run's files.
-//!
-//! It does not share the wrapper's runtime, so a large cut cannot delay the renewal of the lease.
+//! The wrapper's handle on the files during one run. The [directory's thread](crate::directory_thread) does the work.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use outrigger_capture::{Monitor, Program, Relayed};
+use outrigger_capture::{Descendants, Monitor, Relayed};
 use outrigger_files::Fence;
 use outrigger_gate::Barrier;
 use outrigger_seccomp::Handover;
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::candidate::Files;
+use crate::directory_thread::Run;
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
-use crate::replicate::Replicator;
 use crate::status::Status;
+
+/// How often the end of a run checks whether it waits in vain.
+const STUCK_CHECK: Duration = Duration::from_millis(100);
 
 /// How far a session is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +39,13 @@ pub enum Stage {
 pub struct Session {
     status: Status,
     barrier: Stored,
-    /// The name of the socket that waits for the filter's listener, unless there is no filter.
-    handover: Option<String>,
-    is_gate_only: bool,
+    /// The helpers of the program and of the commands connect to it.
+    handover: Arc<Handover>,
+    next_run: Arc<Mutex<Option<Run>>>,
     stage: watch::Receiver<Stage>,
     /// No change is stored until this is sent.
     before_program: Option<oneshot::Sender<()>>,
-    /// Dropping it ends the thread.
+    /// Dropping it ends the thread's work for this run.
     abort: oneshot::Sender<()>,
 }
 
@@ -56,9 +59,9 @@ impl<K: Keyspace> Files<K> {
     /// Begins a run. The previous session must have ended.
     ///
     /// # Errors
-    /// If the process has no thread or inotify instance left.
+    /// If the process has no descriptor or inotify instance left.
     pub fn start(self: &Arc<Self>, fence: Fence) -> Result<Session, FilesError> {
-        let monitor = self.next_monitor()?;
+        let (monitor, handover) = (self.next_monitor()?, Arc::new(Handover::new(self.observation)?));
         self.status.begin_run(fence.token, Arc::clone(&monitor));
         let (stage, (abort, aborted)) = (watch::Sender::new(Stage::Preparing), oneshot::channel());
         let (before_program, program_starts) = oneshot::channel();
@@ -66,40 +69,13 @@ impl<K: Keyspace> Files<K> {
             before_program: Some(before_program),
             status: self.status.clone(),
             barrier: Stored { monitor: Arc::clone(&monitor) },
-            handover: None,
-            is_gate_only: self.options.is_gate_only,
+            handover,
+            next_run: Arc::clone(&self.next_run),
             stage: stage.subscribe(),
             abort,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let files = Arc::clone(self);
-        let run = move || {
-            let replicate = async {
-                let replicator = Replicator::start(&files, Arc::clone(&monitor), fence).await?;
-                stage.send_replace(Stage::Serving);
-                // What the init containers change is stored as one cut, or not at all.
-                if program_starts.await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-                replicator.run().await
-            };
-            let failure = runtime.block_on(async {
-                tokio::select! {
-                    Err(error) = replicate => Some(error),
-                    _ = aborted => None,
-                }
-            });
-            // The gate outlasts this thread.
-            monitor.end();
-            if let Some(error) = failure {
-                (files.options.log)(&outrigger_text::error_chain(&error));
-                let gives_way = matches!(error, FilesError::Superseded(_) | FilesError::Deleted);
-                stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
-            }
-            runtime.shutdown_background();
-            drop(stage);
-        };
-        std::thread::Builder::new().name("files".to_owned()).spawn(run)?;
+        *self.next_run.lock() = Some(Run { fence, monitor, stage, program_starts, aborted });
+        self.has_next_run.notify_one();
         Ok(session)
     }
 }
@@ -121,16 +97,19 @@ impl Session {
         drop(self.stage.wait_for(|stage| *stage != Stage::Preparing).await);
     }
 
-    /// Prepares for the program's start, and begins to store changes. Returns the name for [`enter_filter`](outrigger_seccomp::enter_filter), if it is to be filtered.
+    /// Prepares for the program's start, and begins to store changes. Returns the name for each helper's [`Tracer`](outrigger_seccomp::Tracer).
     ///
     /// # Errors
-    /// If the process has no thread or descriptor left.
-    pub fn observe(&mut self, program: Program) -> io::Result<Option<String>> {
-        let handover = (!self.is_gate_only).then(Handover::new).transpose()?;
-        self.handover = handover.as_ref().map(|handover| handover.name().to_owned());
-        self.barrier.monitor.observe(program, handover)?;
+    /// If the process has no thread left.
+    pub fn observe(&mut self, descendants: Descendants) -> io::Result<String> {
+        self.barrier.monitor.observe(Arc::clone(&self.handover), descendants)?;
         self.before_program.take().and_then(|start| start.send(()).ok());
-        Ok(self.handover.clone())
+        Ok(self.handover.name().to_owned())
+    }
+
+    /// No output leaves after this time since boot, unless a later call extends it.
+    pub fn lead_until(&self, deadline: Duration) {
+        self.barrier.monitor.lead_until(deadline);
     }
 
     /// What the gate's responses wait for.
@@ -152,13 +131,13 @@ impl Session {
         self.stage() == Stage::Serving && self.status.report().blocked.is_none()
     }
 
-    /// Waits until nothing touches the directory.
+    /// Waits until nothing touches the directory for this run, unless the directory's thread is stuck. No other run begins before it has ended.
     pub async fn end(mut self) {
-        drop(self.abort);
-        while self.stage.changed().await.is_ok() {}
-        if let Some(name) = &self.handover {
-            Handover::cancel(name);
-        }
+        drop((self.abort, self.next_run.lock().take()));
+        let mut ended = std::pin::pin!(async { while self.stage.changed().await.is_ok() {} });
+        while !self.status.is_stuck() && tokio::time::timeout(STUCK_CHECK, &mut ended).await.is_err() {}
+        self.barrier.monitor.end();
+        self.handover.close();
         self.status.end_run();
     }
 }
@@ -167,7 +146,7 @@ impl Barrier for Stored {
     type Connection = Relayed;
 
     async fn wait(&self) -> bool {
-        if self.monitor.is_quiet() {
+        if self.monitor.try_pass() {
             return true;
         }
         let (sender, is_stored) = oneshot::channel();

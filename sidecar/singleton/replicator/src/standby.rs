@@ -1,99 +1,64 @@
 //! What a candidate does between its runs: it keeps its directory at the stored state, so that a takeover loads only the last changes.
-//!
-//! It has a thread of its own, because it writes files with blocking calls.
 
-use std::io;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outrigger_files::{FORMAT, Head, Position};
 use outrigger_mirror::Mirror;
-use tokio::sync::oneshot;
 
 use crate::candidate::Files;
-use crate::error::{Failure, FailureKind, FilesError};
+use crate::error::FilesError;
 use crate::follow::Follower;
 use crate::keyspace::Keyspace;
 use crate::store::{Store, give_up_after};
 
-/// How often a standby reads the head.
-const INTERVAL: Duration = Duration::from_millis(500);
 /// Repairs and failed attempts take at most one part in this many of the time.
 const RETRY_SHARE: u32 = 10;
 /// A download outlasts a Raft election, but must not keep a takeover waiting for ever.
 const ATTEMPTS: u32 = 100;
-/// How long the first attempt waits for a member that has started together with the wrapper.
-const MEMBER_START: Duration = Duration::from_secs(5);
+/// One attempt can fail because another process changes the directory just then. This many in a row make the standby unfit.
+const UNFIT_AFTER: u32 = 2;
 /// The same warning is not logged more often.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 pub(crate) struct Standby<'a, K> {
     files: &'a Files<K>,
-    store: Store<K>,
+    pub(crate) store: Store<K>,
+    /// How many attempts in a row this node has failed.
+    failures: u32,
     /// An unverified directory is left alone until then.
     retry_at: Instant,
     /// The last warning, and when it was logged.
     warned: Option<(String, Instant)>,
 }
 
-impl<K: Keyspace> Files<K> {
-    /// Follows the stored files from now on, whenever no run does. The result resolves once the directory has them, or cannot get them
-    /// now. Until then, this candidate would make clients wait for a download if it led. It is an error if they cannot be put into the
-    /// directory, because the candidate could then never take over.
-    ///
-    /// # Errors
-    /// If the process has no thread left.
-    pub fn stand_by(self: &Arc<Self>) -> io::Result<oneshot::Receiver<Result<(), FilesError>>> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let files = Arc::clone(self);
-        let (first_attempt, has_ended) = oneshot::channel();
-        let follow = async move || {
-            let (mut standby, began) = (Standby::new(&files), Instant::now());
-            let mut is_starting = |failure: Failure| {
-                if failure.kind == FailureKind::Temporary && began.elapsed() < MEMBER_START {
-                    Ok(())
-                } else {
-                    Err(failure)
-                }
-            };
-            drop(standby.store.moment(0, &mut is_starting).await);
-            // Other failures may pass, or are the cluster's, which a leader reports.
-            let is_fatal = |error: &FilesError| matches!(error, FilesError::Directory(_));
-            drop(first_attempt.send(standby.attempt().await.err().filter(is_fatal).map_or(Ok(()), Err)));
-            loop {
-                tokio::time::sleep(INTERVAL).await;
-                if let Err(error) = standby.attempt().await {
-                    standby.warn(format!("this standby cannot follow the stored files: {error}"));
-                }
-            }
-        };
-        std::thread::Builder::new()
-            .name("standby".to_owned())
-            .spawn::<_, ()>(move || runtime.block_on(follow()))?;
-        Ok(has_ended)
-    }
-}
-
 impl<'a, K: Keyspace> Standby<'a, K> {
     pub(crate) fn new(files: &'a Files<K>) -> Self {
-        Self { files, store: files.store.clone(), retry_at: Instant::now(), warned: None }
+        Self { files, store: files.store.clone(), failures: 0, retry_at: Instant::now(), warned: None }
     }
 
-    pub(crate) async fn attempt(&mut self) -> Result<(), FilesError> {
-        let files = self.files;
-        // An ending run needs the lock for its mirror.
-        if files.status.is_leading() {
-            return Ok(());
+    /// Brings the directory up to date, and finds out whether this node could serve it.
+    pub(crate) async fn attempt(&mut self, mirror: &mut Option<Mirror>) -> Result<(), FilesError> {
+        let (status, is_due) = (&self.files.status, Instant::now() >= self.retry_at);
+        status.note_disk(self.files.directory.check_disk().err().map(|error| error.to_string()));
+        let updated = self.update(mirror).await;
+        match &updated {
+            Err(error @ (FilesError::Directory(_) | FilesError::Capture(_) | FilesError::System(_))) => {
+                self.failures += 1;
+                if self.failures >= UNFIT_AFTER {
+                    status.note_fault(Some(error.to_string()));
+                }
+            }
+            // An attempt that was left out proves nothing.
+            Ok(()) if !is_due && self.failures > 0 => {}
+            Ok(()) | Err(_) => {
+                self.failures = 0;
+                status.note_fault(mirror.as_ref().and_then(Mirror::unwatched).map(ToString::to_string));
+            }
         }
-        let mut mirror = files.mirror.lock().await;
-        // A run takes the lock after it has begun, so none can start on the directory during this attempt.
-        if files.status.is_leading() {
-            return Ok(());
-        }
-        self.update(&mut mirror).await
+        updated
     }
 
-    /// Brings the directory up to date. The caller has the lock of its mirror.
+    /// Brings the directory up to date.
     pub(crate) async fn update(&mut self, mirror: &mut Option<Mirror>) -> Result<(), FilesError> {
         if let Some(doubt) = mirror.as_mut().and_then(Mirror::check) {
             self.files.status.note_undone(&doubt);
@@ -111,10 +76,12 @@ impl<'a, K: Keyspace> Standby<'a, K> {
     /// Returns whether it has loaded anything.
     async fn follow(&mut self, mirror: &mut Option<Mirror>) -> Result<bool, FilesError> {
         let (files, store) = (self.files, &mut self.store);
+        let asked_at = Instant::now();
         let Ok(moment) = store.moment(0, &mut Err).await else { return Ok(false) };
         let monitor = files.next_monitor()?;
         mirror.take_if(|mirror| !mirror.belongs_to(&monitor));
         let Some(head) = moment.head.as_ref().map(|head| Head::parse(&head.value)).transpose()? else {
+            files.status.note_current(asked_at);
             return Ok(false);
         };
         let stored = Position { cluster: moment.cluster, origin: head.origin, cut: head.cut };
@@ -126,6 +93,9 @@ impl<'a, K: Keyspace> Standby<'a, K> {
             Some(mirror) => !mirror.tree.precedes(&head) || mirror.tree.head().cut < head.cut,
             None => Instant::now() >= self.retry_at,
         };
+        if !is_due && mirror.as_ref().is_some_and(Mirror::is_verified) {
+            files.status.note_current(asked_at);
+        }
         // A takeover says why the files are refused.
         if !is_due
             || files.directory.known().start(stored).is_err()
@@ -137,7 +107,10 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         let (earlier, mut follower) = (mirror.take(), Follower { files, store, monitor, moment });
         let was_verified = earlier.as_ref().is_some_and(Mirror::is_verified);
         let latest = mirror.insert(follower.catch_up(earlier, false, &mut give_up_after(ATTEMPTS)).await?);
-        if !was_verified {
+        if latest.is_verified() {
+            files.status.note_current(asked_at);
+        }
+        if latest.is_verified() && !was_verified {
             let Head { count, bytes, .. } = *latest.tree.head();
             (files.options.log)(&format!(
                 "this standby follows the stored files: {count} entries, {bytes} bytes"

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_capture::{Findings, Monitor};
-use outrigger_settings::files::Report;
+use outrigger_capture::{Findings, Meter, Monitor};
+use outrigger_seccomp::{Observation, is_planted};
+use outrigger_settings::files::{Metrics, Report};
 use parking_lot::Mutex;
 
 /// A Raft election or a restart of the sidecar takes less, and is no news.
@@ -19,10 +20,13 @@ pub(crate) const NAMED_FILES: usize = 3;
 /// How many dropped paths the log names, and how many the report does.
 const NAMED_DROPPED: [usize; 2] = [100, 10];
 
+const STUCK: &str = "a call on the directory does not return: check the node's disk";
+
 /// The report, shared between threads.
 #[derive(Clone, Debug)]
 pub struct Status {
     shared: Arc<Mutex<Shared>>,
+    pub(crate) meter: Meter,
     log: fn(&str),
 }
 
@@ -32,15 +36,54 @@ struct Shared {
     failing_since: Option<Instant>,
     monitor: Option<Arc<Monitor>>,
     dropped: Option<(Instant, String)>,
-    /// The last change by another process that was undone. It outlasts the runs.
+    /// Why this leader has given way.
+    given_way: Option<String>,
+    node: Node,
+}
+
+/// What outlasts the runs.
+#[derive(Debug, Default)]
+struct Node {
+    /// The last change by another process that was undone.
     undone: Option<(Instant, String)>,
+    limitations: Vec<String>,
+    /// Why the files cannot be stored or followed here, why the disk cannot be written, and since when.
+    faults: [Option<(Instant, String)>; 2],
+    /// The directory's thread stands still.
+    is_stuck: bool,
+    /// When the directory was last known to have the stored files. It is `None` without files.
+    current_at: Option<Instant>,
+    /// Why it was last said to be unfit.
+    logged_unfit: Option<String>,
+}
+
+impl Node {
+    /// With the time for which it has lasted.
+    fn fault(&self) -> Option<(String, Duration)> {
+        let oldest = self.faults.iter().flatten().min_by_key(|(since, _)| *since);
+        let stuck = self.is_stuck.then(|| (STUCK.to_owned(), Duration::ZERO));
+        stuck.or_else(|| oldest.map(|(since, text)| (text.clone(), since.elapsed())))
+    }
+}
+
+impl Shared {
+    fn unfit(&self) -> Option<String> {
+        let fault = self.node.fault().filter(|_| !is_planted("unfit-campaigns"));
+        if self.monitor.is_some() { self.given_way.clone() } else { fault.map(|(text, _)| text) }
+    }
 }
 
 impl Status {
     /// The status of a standby.
     #[must_use]
     pub fn new(log: fn(&str)) -> Self {
-        Self { shared: Arc::default(), log }
+        Self { shared: Arc::default(), meter: Meter::default(), log }
+    }
+
+    /// The wrapper has files, and begins to follow them on a node with these limitations.
+    pub(crate) fn begin(&self, limitations: Vec<String>) {
+        limitations.iter().for_each(|limitation| (self.log)(&format!("on this node, {limitation}")));
+        self.shared.lock().node = Node { limitations, current_at: Some(Instant::now()), ..Node::default() };
     }
 
     /// The report for the operator.
@@ -48,9 +91,70 @@ impl Status {
     pub fn report(&self) -> Report {
         let shared = self.shared.lock();
         let mut report = shared.report.clone();
-        let undone = shared.undone.iter().filter(|(since, _)| since.elapsed() < DROPPED_FOR);
+        let (node, monitor) = (&shared.node, shared.monitor.clone());
+        let undone = node.undone.iter().filter(|(since, _)| since.elapsed() < DROPPED_FOR);
         report.warnings.extend(undone.map(|(_, text)| text.clone()));
+        (report.limitations, report.unfit) = (node.limitations.clone(), shared.unfit());
+        let fault =
+            node.fault().filter(|(_, lasted)| monitor.is_some() && (node.is_stuck || *lasted >= STALL));
+        report.blocked = report.blocked.or(fault.map(|(text, _)| text));
+        let (current_at, micros) = (node.current_at, |time: Duration| time.as_micros() as u64);
+        drop(shared);
+        report.metrics = current_at.map(|current_at| Metrics {
+            lag_micros: monitor.is_none().then(|| micros(current_at.elapsed())),
+            longest_wait_micros: monitor.map_or(0, |monitor| micros(monitor.oldest_output())),
+            ..self.meter.read()
+        });
         report
+    }
+
+    /// Why this candidate must stay out of the election. A change is logged.
+    #[must_use]
+    pub fn unfit(&self) -> Option<String> {
+        let mut shared = self.shared.lock();
+        let unfit = shared.unfit();
+        match (std::mem::replace(&mut shared.node.logged_unfit, unfit.clone()), &unfit) {
+            (None, Some(reason)) => (self.log)(&format!("staying out of the election, because {reason}")),
+            (Some(_), None) => (self.log)("this node can serve the files again"),
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+        unfit
+    }
+
+    /// Says why this node cannot store or follow the files, or that it can.
+    pub(crate) fn note_fault(&self, fault: Option<String>) {
+        let [known, _] = &mut self.shared.lock().node.faults;
+        renew(known, fault);
+    }
+
+    /// The same for its disk.
+    pub(crate) fn note_disk(&self, fault: Option<String>) {
+        let [_, known] = &mut self.shared.lock().node.faults;
+        renew(known, fault);
+    }
+
+    pub(crate) fn set_stuck(&self, is_stuck: bool) {
+        self.shared.lock().node.is_stuck = is_stuck;
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.shared.lock().node.is_stuck
+    }
+
+    /// What this node has kept a run from doing, and for how long, until the run gives way.
+    pub(crate) fn leaders_fault(&self) -> Option<(String, Duration)> {
+        let shared = self.shared.lock();
+        shared.node.fault().filter(|_| shared.monitor.is_some() && shared.given_way.is_none())
+    }
+
+    pub(crate) fn give_way(&self, fault: String) {
+        let mut shared = self.shared.lock();
+        shared.given_way = shared.monitor.as_ref().map(|_| fault);
+    }
+
+    /// The directory has the files that were stored at this time.
+    pub(crate) fn note_current(&self, at: Instant) {
+        self.shared.lock().node.current_at = Some(at);
     }
 
     /// Whether the program stands still in a call that waits for the cluster. A restart would not help it.
@@ -60,10 +164,6 @@ impl Status {
         monitor.is_some_and(|monitor| monitor.longest_wait() >= NOTICEABLE_WAIT)
     }
 
-    pub(crate) fn is_leading(&self) -> bool {
-        self.shared.lock().monitor.is_some()
-    }
-
     pub(crate) fn begin_run(&self, token: i64, monitor: Arc<Monitor>) {
         let report = Report { token, ..Report::default() };
         self.reset(Shared { report, monitor: Some(monitor), ..Shared::default() });
@@ -71,16 +171,17 @@ impl Status {
 
     pub(crate) fn end_run(&self) {
         self.reset(Shared::default());
+        self.note_current(Instant::now());
     }
 
     fn reset(&self, next: Shared) {
         let mut shared = self.shared.lock();
-        *shared = Shared { undone: shared.undone.take(), ..next };
+        *shared = Shared { node: std::mem::take(&mut shared.node), ..next };
     }
 
     /// The directory was changed while no program ran on it, and is brought back to the stored state.
     pub(crate) fn note_undone(&self, doubt: &str) {
-        self.shared.lock().undone = Some((Instant::now(), doubt.to_owned()));
+        self.shared.lock().node.undone = Some((Instant::now(), doubt.to_owned()));
     }
 
     /// The directory has the files of this head and revision.
@@ -138,14 +239,20 @@ impl Status {
     }
 
     /// `needed` is what the quota counts for the files.
-    pub(crate) fn set_findings(&self, findings: &Findings, needed: u64, quota: u64) {
+    pub(crate) fn set_findings(
+        &self,
+        findings: &Findings,
+        needed: u64,
+        quota: u64,
+        observation: Observation,
+    ) {
         let outside = findings.outside.iter().map(|path| {
             format!("the program writes the database {path:?}, which is outside the stored directory, so a failover would lose it: move it there")
         });
         let unreported = findings.unreported.iter().map(|path| {
             format!(
-                "{path:?} was changed from outside the program through a memory mapping or a hard link, which is noticed only once an \
-                 hour, so a failover could lose such a change: write it normally, or ignore it"
+                "{path:?} was changed without an event, as through a memory mapping or a hard link of a process outside the program, so a \
+                 failover could lose such a change: run that process with `kubectl outrigger exec`, or ignore the file"
             )
         });
         let crowded = (needed > quota / 20 * 9).then(|| {
@@ -158,13 +265,18 @@ impl Status {
         let mapped = findings.mapped.iter().map(|path| {
             format!("{path:?} is written through a memory mapping, so it is read in full before each response: turn that off if the program allows it")
         });
-        let opaque = findings.opaque.map(|thread| {
+        let remedy = if observation.may_trace && !observation.keeps_dumpable {
+            "set singleton.files.keepDumpable (--keep-dumpable), which lets the other processes of its user read its memory"
+        } else {
+            "add the capability SYS_PTRACE to the program's container"
+        };
+        let opaque = findings.opaque.map(|_| {
             format!(
-                "process {thread} has closed its descriptors to the wrapper, so each of its writes waits for the cluster: start it as its \
-                 own user, or add the capability SYS_PTRACE"
+                "a process of the program is not dumpable, as after a change of its user, so each of its writes waits for the cluster, \
+                 and its files are read in full: {remedy}"
             )
         });
-        let advice = mapped.chain(opaque).next();
+        let advice = opaque.into_iter().chain(mapped).next();
         let mut shared = self.shared.lock();
         let dropped = shared
             .dropped
@@ -181,4 +293,10 @@ impl Status {
         shared.report.warnings = warnings;
         shared.report.advice = advice;
     }
+}
+
+/// A fault keeps its beginning for as long as one follows another.
+fn renew(known: &mut Option<(Instant, String)>, fault: Option<String>) {
+    let since = known.take().map_or_else(Instant::now, |(since, _)| since);
+    *known = fault.map(|text| (since, text));
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use inotify::{Inotify, WatchMask};
 use outrigger_files::Fence;
+use outrigger_mirror::Mirror;
 use outrigger_settings::files::Ignore;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -28,7 +29,13 @@ thread_local! {
     static LOG: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
 }
 
-fn candidate(root: &Path, keyspace: &InMemory) -> Arc<Files<InMemory>> {
+/// The tests take the place of the directory's thread.
+struct Candidate {
+    files: Arc<Files<InMemory>>,
+    mirror: Option<Mirror>,
+}
+
+fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
     let options = Options {
         election: "job".to_owned(),
         root: root.to_owned(),
@@ -36,21 +43,23 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Arc<Files<InMemory>> {
         is_disposable: false,
         routes: Vec::new(),
         is_gate_only: true,
+        keeps_dumpable: false,
+        shares_volume: false,
         waits_for_import: false,
         owner: None,
         program_version: None,
         log: |line| LOG.with_borrow_mut(|log| log.push(line.to_owned())),
     };
-    Files::new(options, keyspace.clone()).unwrap()
+    Candidate { files: Files::new(options, keyspace.clone(), true).unwrap(), mirror: None }
 }
 
-async fn lead(files: &Files<InMemory>) -> Replicator<'_, InMemory> {
+async fn lead(Candidate { files, mirror }: &mut Candidate) -> Replicator<'_, InMemory> {
     let fence = Fence { key: "no key".to_owned(), token: 0 };
-    Replicator::start(files, files.next_monitor().unwrap(), fence).await.unwrap()
+    Replicator::start(files, mirror, files.next_monitor().unwrap(), fence).await.unwrap()
 }
 
-async fn follow(files: &Arc<Files<InMemory>>) {
-    Standby::new(files).attempt().await.unwrap();
+async fn follow(Candidate { files, mirror }: &mut Candidate) {
+    Standby::new(files).attempt(mirror).await.unwrap();
 }
 
 fn paths(root: &Path) -> Vec<PathBuf> {
@@ -124,12 +133,12 @@ async fn a_standby_takes_over_with_the_leaders_files_whatever_has_happened_to_it
         let (mut rng, keyspace, top) =
             (StdRng::seed_from_u64(seed), InMemory::default(), tempfile::tempdir().unwrap());
         let roots = ["0", "1", "2"].map(|name| top.path().join(name));
-        let mut all: Vec<_> = roots.iter().map(|root| candidate(root, &keyspace)).collect();
+        let mut all: Vec<_> = roots.iter().map(|root| Some(candidate(root, &keyspace))).collect();
         fs::write(roots[0].join("ballast"), random_bytes(&mut rng, BALLAST_BYTES)).unwrap();
         let (mut leader, mut stored) = (0, state(&roots[0]));
         for run in 0..12 {
-            let files = Arc::clone(&all[leader]);
-            let mut replicator = lead(&files).await;
+            let mut leading = all[leader].take().unwrap();
+            let mut replicator = lead(&mut leading).await;
             assert!(state(&roots[leader]) == stored, "seed {seed}, run {run}");
             for _ in 0..25 {
                 for _ in 0..rng.random_range(1..5) {
@@ -141,11 +150,11 @@ async fn a_standby_takes_over_with_the_leaders_files_whatever_has_happened_to_it
                 match rng.random_range(0..24) {
                     0 => drop(change(&roots[standby], &mut rng)),
                     1 => {
-                        drop(all.remove(standby));
-                        all.insert(standby, candidate(&roots[standby], &keyspace));
+                        all[standby] = None;
+                        all[standby] = Some(candidate(&roots[standby], &keyspace));
                     }
                     2..10 => {
-                        follow(&all[standby]).await;
+                        follow(all[standby].as_mut().unwrap()).await;
                         assert!(state(&roots[standby]) == state(&roots[leader]), "seed {seed}, run {run}");
                     }
                     _ => {}
@@ -159,6 +168,7 @@ async fn a_standby_takes_over_with_the_leaders_files_whatever_has_happened_to_it
                 keyspace.until_first_chunk(replicator.store_changes(false)).await;
             }
             drop(replicator);
+            all[leader] = Some(leading);
             leader = rng.random_range(0..3);
         }
         // Only the first download of each standby has had the ballast, and nothing has had to be done twice.
@@ -176,26 +186,26 @@ async fn a_standby_takes_over_with_the_leaders_files_whatever_has_happened_to_it
 async fn a_takeover_touches_only_what_has_changed_and_a_foreign_change_is_reported() {
     let (keyspace, top) = (InMemory::default(), tempfile::tempdir().unwrap());
     let roots = ["0", "1"].map(|name| top.path().join(name));
-    let [first, second] = roots.each_ref().map(|root| candidate(root, &keyspace));
+    let [mut first, mut second] = roots.each_ref().map(|root| candidate(root, &keyspace));
     fs::write(roots[0].join("ballast"), vec![1; 1 << 20]).unwrap();
-    let replicator = lead(&first).await;
-    follow(&second).await;
+    let replicator = lead(&mut first).await;
+    follow(&mut second).await;
     fs::write(roots[1].join("cache.tmp"), "ignored").unwrap();
-    follow(&second).await;
+    follow(&mut second).await;
     assert_eq!(LOG.take().iter().find(|line| line.contains("warning")), None);
 
     let ballast = File::options().write(true).open(roots[1].join("ballast")).unwrap();
     let time = ballast.metadata().unwrap().modified().unwrap();
     ballast.write_all_at(b"x", 500_000).and_then(|()| ballast.set_modified(time)).unwrap();
     drop(ballast);
-    follow(&second).await;
+    follow(&mut second).await;
     assert!(state(&roots[1]) == state(&roots[0]) && roots[1].join("cache.tmp").exists());
     assert!(LOG.take()[0].contains("1/ballast\" for writing, but only the leader's changes are stored"));
 
     // A run that is given up before it has begun must not leave its monitor to the next.
-    second.next_monitor().unwrap().end();
-    follow(&second).await;
-    assert!(!second.next_monitor().unwrap().is_ended());
+    second.files.next_monitor().unwrap().end();
+    follow(&mut second).await;
+    assert!(!second.files.next_monitor().unwrap().is_ended());
 
     drop(replicator);
     let mut reads = Inotify::init().unwrap();
@@ -204,8 +214,8 @@ async fn a_takeover_touches_only_what_has_changed_and_a_foreign_change_is_report
     }
     let mut was_read = || reads.read_events(&mut [0; 1024]).is_ok();
     // The former leader's directory stays trusted too.
-    drop(lead(&second).await);
-    drop(lead(&first).await);
+    drop(lead(&mut second).await);
+    drop(lead(&mut first).await);
     assert!(!was_read());
     assert!(state(&roots[1]) == state(&roots[0]) && was_read());
 }

@@ -1,9 +1,11 @@
-//! Puts the program under the filter, and passes its listener to the wrapper.
+//! Puts the program under the filter. Its listener goes from the program to the helper that has started it, and on to the wrapper.
+//!
+//! Both steps are alike. One side connects to the other's [`Handover`], reads the [`Observation`], and later sends the listener.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::sync::mpsc;
@@ -13,7 +15,7 @@ use rustix::net::{
     SendFlags,
 };
 
-use crate::filter::{Installed, install};
+use crate::filter::install;
 use crate::listener::Listener;
 
 /// The program cannot run under the filter.
@@ -22,43 +24,45 @@ use crate::listener::Listener;
     "the program's system calls cannot be filtered ({0}), so its outgoing traffic could not wait for its files: use a runtime with seccomp \
      listeners and Linux 5.8 or later, or set singleton.files.gateOnly (--gate-only) if only the gate's responses must wait"
 )]
-pub struct FilterError(io::Error);
+pub struct FilterError(pub(crate) io::Error);
 
-/// Tries the filter on a thread of its own. Returns whether the program will run with `no_new_privs`.
-///
-/// # Errors
-/// If there can be no filter here.
-pub fn check_filter() -> Result<bool, FilterError> {
-    Ok(try_filter().map_err(FilterError)?.has_no_new_privs)
+/// How a program is observed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Observation {
+    /// It runs under the filter.
+    pub is_filtered: bool,
+    /// The filter also reports changes of names, because they could be made on another disk than the directory's.
+    pub reports_names: bool,
+    /// The node lets a process trace its descendants.
+    pub may_trace: bool,
+    /// A process that becomes non-dumpable is made dumpable again.
+    pub keeps_dumpable: bool,
 }
 
-pub(crate) fn try_filter() -> io::Result<Installed> {
-    let thread = std::thread::Builder::new().spawn(install)?;
-    thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
-}
-
-/// Filters the calling thread, which is about to execute the program. `name` is that of the wrapper's [`Handover`].
+/// Filters the calling thread, which is about to execute the program. `name` is the [one that its parent has](crate::Tracer::filter).
 ///
 /// # Errors
-/// If the filter cannot be installed, or the wrapper has gone.
+/// If the filter cannot be installed, or the parent has gone.
 pub fn enter_filter(name: &str) -> Result<(), FilterError> {
     let enter = || {
-        let wrapper = UnixStream::connect_addr(&SocketAddr::from_abstract_name(name)?)?;
-        // The filter would hold this very message, so a thread without the filter sends it.
-        let (sender, installed) = mpsc::channel::<OwnedFd>();
-        let send = move || send_descriptor(&wrapper, &installed.recv().map_err(io::Error::other)?);
+        let (parent, observation) = connect(name)?;
+        // The filter would hold this very message, so a thread without the filter sends it. The channel has its slot already, because
+        // an allocation can make a reported call.
+        let (sender, installed) = mpsc::sync_channel::<OwnedFd>(1);
+        let send = move || send_listener(&parent, installed.recv().map_err(io::Error::other)?.as_fd());
         let thread = std::thread::Builder::new().spawn(send)?;
-        sender.send(install()?.listener).map_err(io::Error::other)?;
+        sender.send(install(observation)?.listener).map_err(io::Error::other)?;
         thread.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
     };
     enter().map_err(FilterError)
 }
 
-/// The socket on which the wrapper receives the listener.
+/// A socket on which listeners arrive.
 #[derive(Debug)]
 pub struct Handover {
     name: String,
     socket: UnixListener,
+    observation: Observation,
 }
 
 impl Handover {
@@ -66,50 +70,86 @@ impl Handover {
     ///
     /// # Errors
     /// If the process has no descriptor left.
-    pub fn new() -> io::Result<Self> {
+    pub fn new(observation: Observation) -> io::Result<Self> {
         let name = format!("outrigger-filter-{:x}", RandomState::new().hash_one(()));
-        Ok(Self { socket: UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?, name })
+        let socket = UnixListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
+        Ok(Self { name, socket, observation })
     }
 
-    /// For [`enter_filter`].
+    /// For [`Tracer::new`](crate::Tracer::new).
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Ends the wait for a program that will not start any more.
-    pub fn cancel(name: &str) {
-        drop(SocketAddr::from_abstract_name(name).and_then(|address| UnixStream::connect_addr(&address)));
+    /// Makes a thread return that waits for a connection, now or later.
+    pub fn close(&self) {
+        rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Read).unwrap_or_default();
     }
 
-    /// Waits for the listener. Any local process can connect to an abstract socket, so those of other users are turned away.
-    pub fn accept(self) -> io::Result<Option<Listener>> {
-        loop {
-            let (stream, _) = self.socket.accept()?;
-            if rustix::net::sockopt::socket_peercred(&stream)?.uid == rustix::process::geteuid() {
-                return Ok(receive_descriptor(&stream)?.map(Listener::new));
-            }
-        }
+    /// What the other side is told.
+    #[must_use]
+    pub const fn observation(&self) -> Observation {
+        self.observation
+    }
+
+    /// Takes one connection, with its process's ID. Any local process can connect to an abstract socket, so those of other users are
+    /// turned away.
+    pub(crate) fn accept(&self) -> io::Result<Option<(UnixStream, u32)>> {
+        let (stream, _) = self.socket.accept()?;
+        let peer = rustix::net::sockopt::socket_peercred(&stream)?;
+        let is_accepted = peer.uid == rustix::process::geteuid();
+        Ok(is_accepted.then(|| (stream, peer.pid.as_raw_pid().unsigned_abs())))
     }
 }
 
-fn send_descriptor(stream: &UnixStream, descriptor: &OwnedFd) -> io::Result<()> {
+impl AsFd for Handover {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+pub(crate) fn connect(name: &str) -> io::Result<(UnixStream, Observation)> {
+    let mut stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(name)?)?;
+    let mut bytes = [0; 4];
+    stream.read_exact(&mut bytes)?;
+    let [is_filtered, reports_names, may_trace, keeps_dumpable] = bytes.map(|byte| byte != 0);
+    Ok((stream, Observation { is_filtered, reports_names, may_trace, keeps_dumpable }))
+}
+
+pub(crate) fn send_listener(stream: &UnixStream, listener: BorrowedFd<'_>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let descriptors = [descriptor.as_fd()];
+    let descriptors = [listener];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&descriptors));
-    rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
+    rustix::io::retry_on_intr(|| {
+        rustix::net::sendmsg(stream, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)
+    })?;
     Ok(())
 }
 
-fn receive_descriptor(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
+/// Lets the other side go on. Returns `None` if it has ended without a listener.
+pub(crate) fn receive_listener(
+    mut stream: &UnixStream,
+    observation: Observation,
+) -> io::Result<Option<Listener>> {
+    let Observation { is_filtered, reports_names, may_trace, keeps_dumpable } = observation;
+    if stream.write_all(&[is_filtered, reports_names, may_trace, keeps_dumpable].map(u8::from)).is_err() {
+        return Ok(None);
+    }
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    rustix::net::recvmsg(stream, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    let first = control.drain().next();
-    Ok(if let Some(RecvAncillaryMessage::ScmRights(mut descriptors)) = first {
-        descriptors.next()
-    } else {
-        None
-    })
+    let received = rustix::io::retry_on_intr(|| {
+        rustix::net::recvmsg(stream, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)
+    });
+    if matches!(received, Ok(rustix::net::RecvMsg { bytes: 0, .. }) | Err(rustix::io::Errno::CONNRESET)) {
+        return Ok(None);
+    }
+    received?;
+    let descriptor = match control.drain().next() {
+        Some(RecvAncillaryMessage::ScmRights(mut descriptors)) => descriptors.next(),
+        _ => None,
+    };
+    // The kernel drops a descriptor for which this process has no room.
+    descriptor.map(|fd| Some(Listener::new(fd))).ok_or_else(|| io::Error::from_raw_os_error(libc::EMFILE))
 }

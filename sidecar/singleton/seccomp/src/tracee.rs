@@ -1,111 +1,169 @@
-//! Traces a process in order to restart the reported calls that a signal has interrupted, as Linux 7.4 does by itself (ptrace(2)).
+//! The requests of ptrace(2) that the [tracer](crate::Tracer) makes.
 //!
-//! All requests for a process must come from the thread that has seized it.
+//! All requests for a thread must come from the one that has seized it. A request at a stop fails only if the thread has been killed.
 
 use std::io;
+use std::ptr::null_mut;
 
-use libc::{c_long, c_uint};
+use libc::{c_long, c_uint, c_void};
+use rustix::process::{Gid, Uid, getgid, getuid};
+use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 
-use crate::call::Call;
+use crate::registers::Registers;
+use crate::thread::Thread;
 
-/// A process that this thread traces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tracee(pub i32);
+const PTRACE_GETSIGMASK: c_uint = 0x420a;
+/// Marks the stops at calls, and traces new threads and processes from their start.
+const OPTIONS: i32 = libc::PTRACE_O_TRACESYSGOOD
+    | libc::PTRACE_O_TRACECLONE
+    | libc::PTRACE_O_TRACEFORK
+    | libc::PTRACE_O_TRACEVFORK
+    | libc::PTRACE_O_TRACEEXEC;
+
+/// A thread that this one traces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Tracee(pub(crate) u32);
 
 /// Why a tracee has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub(crate) enum Stop {
     /// It is about to get this signal.
     Signal(i32),
+    /// It begins the call with this number.
+    Entry(c_long),
+    /// Its call has this result.
+    Exit(i64),
     /// It has executed a program.
     Executed,
     /// A signal has stopped it, as one would without a tracer.
     Group,
-    /// It has forked, has just been forked, or has been continued.
+    /// It was [interrupted](Tracee::interrupt), is new, or has been continued.
+    Interrupted,
+    /// It has forked.
     Other,
 }
 
-impl Stop {
-    /// Reads a status of `wait`. Returns `None` for an exit.
-    #[must_use]
-    pub const fn of(status: i32) -> Option<Self> {
+impl Tracee {
+    /// Why it has stopped, given its status of `wait`. Returns `None` for an exit.
+    pub(crate) fn stop(self, status: i32) -> Option<Stop> {
         if !libc::WIFSTOPPED(status) {
             return None;
         }
         Some(match (status >> 16, libc::WSTOPSIG(status)) {
-            (0, signal) => Self::Signal(signal),
-            (libc::PTRACE_EVENT_EXEC, _) => Self::Executed,
-            (libc::PTRACE_EVENT_STOP, libc::SIGSTOP | libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => {
-                Self::Group
-            }
-            _ => Self::Other,
+            (0, signal) if signal == libc::SIGTRAP | 0x80 => self.call().unwrap_or(Stop::Other),
+            (0, signal) => Stop::Signal(signal),
+            (libc::PTRACE_EVENT_EXEC, _) => Stop::Executed,
+            (libc::PTRACE_EVENT_STOP, libc::SIGTRAP) => Stop::Interrupted,
+            (libc::PTRACE_EVENT_STOP, _) => Stop::Group,
+            _ => Stop::Other,
         })
     }
-}
 
-impl Tracee {
-    /// Whether calls can be restarted. On arm64, the kernel has decided before the tracer runs.
-    pub const CAN_RESTART: bool = cfg!(target_arch = "x86_64");
-
-    /// Traces the process and those that it forks, without stopping it.
-    ///
-    /// # Errors
-    /// If the system forbids tracing, or the process has a tracer already.
-    pub fn seize(self) -> io::Result<()> {
-        let options = libc::PTRACE_O_TRACEFORK | libc::PTRACE_O_TRACEVFORK | libc::PTRACE_O_TRACEEXEC;
-        self.request(libc::PTRACE_SEIZE, 0, options.into())
+    /// Begins to trace it, without stopping it. With `follows`, that goes for all that it starts too.
+    pub(crate) fn seize(self, follows: bool) -> io::Result<()> {
+        let seize = || self.request(libc::PTRACE_SEIZE, if follows { OPTIONS } else { 0 });
+        let Err(denied) = seize() else { return Ok(()) };
+        // Without `CAP_SYS_PTRACE`, root may trace another user only while that is its real user.
+        let (own_user, own_group, [user, group]) = (getuid(), getgid(), Thread(self.0).owner()?);
+        if !own_user.is_root() || [user, group] == [own_user.as_raw(), own_group.as_raw()] {
+            return Err(denied);
+        }
+        let set_real = |user: Uid, group: Gid| {
+            set_thread_res_gid(group, None, None)
+                .and(set_thread_res_uid(user, None, None))
+                .unwrap_or_default();
+        };
+        set_real(Uid::from_raw(user), Gid::from_raw(group));
+        let seized = seize();
+        set_real(own_user, own_group);
+        seized
     }
 
-    /// Lets it go on from a stop, as if it had no tracer. That fails only if it has been killed.
-    pub fn resume(self, stop: Stop) {
-        drop(match stop {
-            Stop::Signal(signal) => self.request(libc::PTRACE_CONT, 0, signal.into()),
-            Stop::Group => self.request(libc::PTRACE_LISTEN, 0, 0),
-            Stop::Executed | Stop::Other => self.request(libc::PTRACE_CONT, 0, 0),
-        });
+    /// At a stop: traces all that it starts from now on.
+    pub(crate) fn follow(self) {
+        drop(self.request(libc::PTRACE_SETOPTIONS, OPTIONS));
+    }
+
+    /// Makes it stop soon. A call in which it sleeps returns as after a signal. Returns false if this thread does not trace it.
+    pub(crate) fn interrupt(self) -> bool {
+        self.request(libc::PTRACE_INTERRUPT, 0).is_ok()
+    }
+
+    /// Lets it go on from a stop, as if it had no tracer.
+    pub(crate) fn resume(self, stop: Stop) {
+        self.leave_stop(libc::PTRACE_CONT, stop);
+    }
+
+    /// The same, but it stops again when it next begins or ends a call.
+    pub(crate) fn resume_until_call(self, stop: Stop) {
+        self.leave_stop(libc::PTRACE_SYSCALL, stop);
     }
 
     /// Stops tracing it, and lets it go on.
-    pub fn detach(self) {
-        drop(self.request(libc::PTRACE_DETACH, 0, 0));
+    pub(crate) fn detach(self, stop: Stop) {
+        drop(self.request(libc::PTRACE_DETACH, signal_of(stop)));
     }
 
-    /// At a [`Stop::Signal`]: if the signal has interrupted a reported call that `is_wanted`, that call is made again after the handler.
-    #[cfg(target_arch = "x86_64")]
-    pub fn restart_call(self, is_wanted: impl FnOnce(Call) -> bool) {
-        /// The kernel's results for a call that is restarted only under `SA_RESTART`, and for one that always is.
-        const ERESTARTSYS: c_long = -512;
-        const ERESTARTNOINTR: c_long = -513;
-        // SAFETY: The structure has only integers.
-        let mut registers: libc::user_regs_struct = unsafe { std::mem::zeroed() };
-        // SAFETY: This request writes one `user_regs_struct`.
-        if unsafe { libc::ptrace(libc::PTRACE_GETREGS, self.0, 0_usize, &raw mut registers) } != 0 {
-            return;
-        }
-        let libc::user_regs_struct { rax, orig_rax, rdi, rsi, rdx, r10, r8, r9, .. } = registers;
-        let number = orig_rax.cast_signed();
-        if rax.cast_signed() == ERESTARTSYS
-            && (crate::call::REPORTED.contains(&number) || number == libc::SYS_mmap)
-            && is_wanted(Call::decode(number, [rdi, rsi, rdx, r10, r8, r9]))
-        {
-            drop(self.request(
-                libc::PTRACE_POKEUSER,
-                std::mem::offset_of!(libc::user_regs_struct, rax),
-                ERESTARTNOINTR,
-            ));
-        }
+    /// The signals that it blocks.
+    pub(crate) fn mask(self) -> io::Result<u64> {
+        let mut mask = 0_u64;
+        // SAFETY: This request writes as many bytes as its second argument says.
+        unsafe { self.request_at(PTRACE_GETSIGMASK, size_of::<u64>(), (&raw mut mask).cast()) }.map(|()| mask)
     }
 
-    /// See [`Self::CAN_RESTART`].
-    #[cfg(not(target_arch = "x86_64"))]
-    pub fn restart_call(self, _: impl FnOnce(Call) -> bool) {}
+    pub(crate) fn set_mask(self, mut mask: u64) {
+        // SAFETY: This request reads as many bytes as its second argument says.
+        drop(unsafe { self.request_at(libc::PTRACE_SETSIGMASK, size_of::<u64>(), (&raw mut mask).cast()) });
+    }
 
-    fn request(self, request: c_uint, address: usize, data: c_long) -> io::Result<()> {
-        // SAFETY: None of this module's requests that come here takes a pointer into this process.
-        if unsafe { libc::ptrace(request, self.0, address, data) } == 0 {
-            Ok(())
-        } else {
+    pub(crate) fn registers(self) -> io::Result<Registers> {
+        let mut registers = Registers::zeroed();
+        self.transfer(libc::PTRACE_GETREGSET, &mut registers).map(|()| registers)
+    }
+
+    pub(crate) fn set_registers(self, mut registers: Registers) {
+        drop(self.transfer(libc::PTRACE_SETREGSET, &mut registers));
+    }
+
+    fn call(self) -> io::Result<Stop> {
+        // A `ptrace_syscall_info`. Its first byte is the kind of stop, and its fourth word the call's number or its result.
+        let mut words = [0_i64; 4];
+        // SAFETY: This request writes at most as many bytes as its second argument says.
+        unsafe {
+            self.request_at(libc::PTRACE_GET_SYSCALL_INFO, size_of_val(&words), words.as_mut_ptr().cast())
+        }?;
+        let [kind, _, _, value] = words;
+        Ok(if kind as u8 == libc::PTRACE_SYSCALL_INFO_EXIT { Stop::Exit(value) } else { Stop::Entry(value) })
+    }
+
+    fn leave_stop(self, request: c_uint, stop: Stop) {
+        drop(self.request(if stop == Stop::Group { libc::PTRACE_LISTEN } else { request }, signal_of(stop)));
+    }
+
+    fn transfer(self, request: c_uint, Registers(registers): &mut Registers) -> io::Result<()> {
+        let mut vector =
+            libc::iovec { iov_len: size_of_val(registers), iov_base: (&raw mut *registers).cast() };
+        // SAFETY: Both requests access only the vector, and as many bytes as it says.
+        unsafe { self.request_at(request, libc::NT_PRSTATUS as usize, (&raw mut vector).cast()) }
+    }
+
+    fn request(self, request: c_uint, data: i32) -> io::Result<()> {
+        // SAFETY: The requests that come here take an integer, and no pointer.
+        unsafe { self.request_at(request, 0, null_mut::<c_void>().with_addr(data as usize)) }
+    }
+
+    /// # Safety
+    /// `data` must be what the request expects.
+    unsafe fn request_at(self, request: c_uint, address: usize, data: *mut c_void) -> io::Result<()> {
+        // SAFETY: The caller has made sure.
+        if unsafe { libc::ptrace(request, self.0, address, data) } < 0 {
             Err(io::Error::last_os_error())
+        } else {
+            Ok(())
         }
     }
+}
+
+const fn signal_of(stop: Stop) -> i32 {
+    if let Stop::Signal(signal) = stop { signal } else { 0 }
 }

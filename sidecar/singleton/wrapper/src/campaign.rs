@@ -93,6 +93,18 @@ impl<'a, E: Election> Candidate<'a, E> {
         }
     }
 
+    /// Stays out of the election while this node could not serve the files.
+    pub(super) async fn await_fitness(&mut self) {
+        let Some(reason) = self.state.borrow().unfit.clone() else { return };
+        self.resign().await;
+        self.publish(Standing::Outside(reason));
+        let mut states = self.state.subscribe();
+        tokio::select! {
+            _ = states.wait_for(|state| state.unfit.is_none()) => {}
+            never = self.follow_leader() => match never {},
+        }
+    }
+
     /// Makes the next campaign start at the back of the queue.
     pub(super) fn requeue(&mut self) {
         self.withdraw();

@@ -91,7 +91,12 @@ impl Supervisor<'_> {
 
     /// Stores the last changes, for as long as this process leads and makes progress. Then it sends the last responses.
     pub(super) async fn store_last_changes(&self, session: &Session, clients: Clients, held: &Leadership) {
-        while session.can_drain() && now() < self.state.borrow().deadlines(held.token).kill {
+        loop {
+            let deadline = self.state.borrow().deadlines(held.token).kill;
+            session.lead_until(deadline);
+            if !session.can_drain() || now() >= deadline {
+                break;
+            }
             if tokio::time::timeout(TICK, session.drain()).await.is_ok() {
                 return clients.finish().await;
             }

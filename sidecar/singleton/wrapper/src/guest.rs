@@ -1,7 +1,7 @@
 //! The helper that runs a [guest's](super::guests) command when the wrapper allows it, and only for as long as the wrapper does.
 
 use std::ffi::OsString;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use outrigger_seccomp::Tracer;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions};
+use rustix::process::{Pid, Signal};
 
 use super::guests::{YES, socket_beside};
 use super::{DRAIN_TICK, TICK, log, preflight, processes};
@@ -24,12 +25,13 @@ pub(super) fn take_turns(hooks: &Path, container: &str, command: &[OsString]) ->
     // PID 1 has no default action. The changes of an interrupted turn are dropped, so there is nothing to finish.
     let always = Arc::new(AtomicBool::new(true));
     signal_hook::flag::register_conditional_shutdown(Signal::TERM.as_raw(), 0, always)?;
+    let mut tracer = Tracer::new(None)?;
     loop {
         let Some(mut wrapper) = await_admission(hooks, container) else {
             std::thread::sleep(TICK);
             continue;
         };
-        match run(&mut wrapper, command)? {
+        match run(&mut wrapper, &mut tracer, command)? {
             // A wrapper that has died meanwhile begins anew.
             Some(code) => drop(wrapper.write_all(&[code])),
             None => log("this pod no longer leads: the command was killed"),
@@ -45,8 +47,10 @@ pub(super) fn visit(hooks: &Path, command: &[OsString]) -> Result<u8> {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
     }
     let mut wrapper = await_admission(hooks, "").ok_or(WrapperError::NotRunningHere)?;
-    let code = run(&mut wrapper, command)?;
-    wrapper.set_read_timeout(None)?;
+    // Nothing follows this line before the exit code is sent, so the buffer takes nothing else.
+    let handover = BufReader::new(&wrapper).lines().next().ok_or(WrapperError::NotRunningHere)??;
+    let code = run(&mut wrapper, &mut Tracer::new(Some(&handover))?, command)?;
+    wrapper.set_nonblocking(false)?;
     code.filter(|code| wrapper.write_all(&[*code]).is_ok() && agrees(&mut wrapper))
         .ok_or(WrapperError::NotStored)
 }
@@ -63,25 +67,23 @@ fn agrees(wrapper: &mut UnixStream) -> bool {
 }
 
 /// Returns when no process of the command is left: with the main one's exit code, or with `None` if the wrapper has hung up.
-fn run(wrapper: &mut UnixStream, command: &[OsString]) -> Result<Option<u8>> {
-    wrapper.set_read_timeout(Some(DRAIN_TICK))?;
+fn run(wrapper: &mut UnixStream, tracer: &mut Tracer, command: &[OsString]) -> Result<Option<u8>> {
+    wrapper.set_nonblocking(true)?;
     let group = Pid::as_raw(processes::terminal_group());
-    let main = processes::child(command, &Scheduling::default()).process_group(group).spawn()?;
+    let scheduling = Scheduling { filter: tracer.filter(), ..Scheduling::default() };
+    let main = processes::child(command, &scheduling).process_group(group).spawn()?;
     let (main, mut code, mut is_dismissed) = (Pid::from_child(&main), None, false);
     loop {
-        match rustix::process::wait(WaitOptions::NOHANG) {
-            Ok(Some((pid, status))) => code = code.or((pid == main).then(|| processes::exit_code(status))),
-            Err(Errno::CHILD) => return Ok(code.filter(|_| !is_dismissed)),
-            Ok(None) | Err(_) if code.is_some() || is_dismissed => {
-                processes::kill_descendants(&[], None)?;
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            Ok(None) | Err(_) => {
-                let is_silent = |error: io::Error| {
-                    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
-                };
-                is_dismissed = !wrapper.read(&mut [0]).is_err_and(is_silent);
-            }
+        let is_ending = code.is_some() || is_dismissed;
+        if is_ending {
+            processes::kill_descendants(&[], None)?;
         }
+        match tracer.wait(if is_ending { Duration::from_millis(1) } else { DRAIN_TICK }) {
+            Ok(Some((pid, status))) if pid == main => code = code.or(Some(processes::exit_code(status))),
+            Err(Errno::CHILD) => return Ok(code.filter(|_| !is_dismissed)),
+            Ok(_) | Err(_) => {}
+        }
+        let is_silent = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        is_dismissed |= code.is_none() && !wrapper.read(&mut [0]).is_err_and(is_silent);
     }
 }

@@ -4,7 +4,8 @@
 //! [helper](super::guest) that holds a connection to the wrapper, and kills the command when that ends.
 //!
 //! The helper sends a line with its container's name, which is empty for a command. The wrapper sends [`YES`] when the command may start,
-//! and the helper sends the exit code once all its processes are gone. For a command, another [`YES`] says that its changes are stored.
+//! and the helper sends the exit code once all its processes are gone.
+//! A command runs under the filter, so a line with the name of the run's handover follows its [`YES`]. Another says that its changes are stored.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -36,8 +37,15 @@ pub(super) fn socket_beside(hooks: &Path) -> PathBuf {
 pub(super) struct Guests {
     /// The init containers that wait for their turn.
     waiting: Arc<Mutex<HashMap<String, UnixStream>>>,
-    /// The barrier of the program that runs. Each command has a receiver until it is gone.
-    run: watch::Sender<Option<Stored>>,
+    /// That of the program that runs. Each command has a receiver until it is gone.
+    run: watch::Sender<Option<Admission>>,
+}
+
+/// What a command needs of a run.
+#[derive(Clone)]
+pub(super) struct Admission {
+    pub(super) barrier: Stored,
+    pub(super) handover: String,
 }
 
 /// An init container whose command runs.
@@ -62,8 +70,8 @@ impl Guests {
 
     async fn attend(&self, mut stream: UnixStream) -> Result<()> {
         let mut run = self.run.subscribe();
-        let Some(barrier) = run.borrow_and_update().clone() else { return Ok(()) };
-        stream.write_u8(YES).await?;
+        let Some(Admission { barrier, handover }) = run.borrow_and_update().clone() else { return Ok(()) };
+        stream.write_all(&[&[YES], handover.as_bytes(), b"\n"].concat()).await?;
         let has_exited = tokio::select! {
             code = stream.read_u8() => code.is_ok(),
             _ = run.changed() => false,
@@ -76,8 +84,8 @@ impl Guests {
     }
 
     /// Lets commands run from now on.
-    pub(super) fn admit_commands(&self, barrier: Stored) {
-        self.run.send_replace(Some(barrier));
+    pub(super) fn admit_commands(&self, admission: Admission) {
+        self.run.send_replace(Some(admission));
     }
 
     /// Kills the commands that run, and refuses new ones.

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_connect::Endpoints;
-use outrigger_replicator::{Members, Status};
+use outrigger_replicator::{FilesError, Members, Status};
 use outrigger_settings::singleton::{Container, VARIABLE};
 use outrigger_text::error_chain;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -96,23 +96,43 @@ async fn take_part(endpoints: &Endpoints, args: &Options) -> Result<u8> {
     let state = watch::Sender::new(State::new(ttl, container));
     let mut candidate = Candidate::new(Etcd::new(endpoints, &args.name, ttl)?, candidacy(args), &state);
     // A standby must not find a mistake only at the failover.
-    let files = args.files.clone().map(|options| Files::new(options, Members::new(endpoints))).transpose()?;
+    let new_files = |options| -> Result<_> {
+        let may_trace = outrigger_seccomp::may_trace(processes::helper("sleep").arg("60"))?;
+        Ok(Files::new(options, Members::new(endpoints), may_trace)?)
+    };
+    let files = args.files.clone().map(new_files).transpose()?;
     let status = files.as_ref().map_or_else(|| Status::new(log), |files| files.status.clone());
     let mut supervisor = Supervisor::new(args, &state, scheduling, files.clone())?;
     if let Some(socket) = &args.socket {
         control::serve(socket, state.clone(), status)?;
         supervisor.guests.serve(socket)?;
     }
-    if let Some(files) = &files {
-        tokio::select! {
-            prepared = stand_by(files, supervisor.guests.clone(), args, &state) => prepared?,
-            // It ends at once if the wrapper is told to stop.
-            end = supervisor.run_once() => if let End::Exit(code) = end? { return Ok(code) },
-        }
+    let Some(files) = &files else { return take_turns(&mut candidate, &mut supervisor).await };
+    tokio::select! {
+        prepared = stand_by(files, supervisor.guests.clone(), args, &state) => prepared?,
+        // It ends at once if the wrapper is told to stop.
+        end = supervisor.run_once() => if let End::Exit(code) = end? { return Ok(code) },
     }
+    let publish = |unfit: Option<String>| {
+        state.send_if_modified(|state| std::mem::replace(&mut state.unfit, unfit.clone()) != unfit);
+    };
+    tokio::select! {
+        biased;
+        never = files.follow_fitness(publish) => match never {},
+        code = take_turns(&mut candidate, &mut supervisor) => code,
+    }
+}
+
+/// Runs the program whenever this process leads, until it must exit.
+async fn take_turns(candidate: &mut Candidate<'_, Etcd>, supervisor: &mut Supervisor<'_>) -> Result<u8> {
+    let state = supervisor.state;
     loop {
+        let campaign = async {
+            candidate.await_fitness().await;
+            candidate.campaign().await
+        };
         let end = tokio::select! {
-            refused = candidate.campaign() => return Err(refused.into()),
+            refused = campaign => return Err(refused.into()),
             end = supervisor.run_once() => end,
         };
         let code = match end {
@@ -159,7 +179,7 @@ async fn stand_by(
 ) -> Result<()> {
     let stay_outside = |reason: String| state.send_modify(|state| state.standing = Standing::Outside(reason));
     stay_outside("it is getting the program's files".to_owned());
-    files.stand_by().map_err(outrigger_replicator::FilesError::System)?.await.unwrap_or(Ok(()))?;
+    files.stand_by().map_err(FilesError::System)?.await.unwrap_or(Ok(())).map_err(FilesError::from)?;
     for container in &args.init_containers {
         stay_outside(format!("its init container {container} has not started"));
         guests.expect(container).await;

@@ -108,7 +108,7 @@ pub struct Scheduling {
     pub cores: Vec<usize>,
     /// Its soft limit of open files, which the wrapper has raised for the gate.
     pub open_files: Option<u64>,
-    /// Its system calls are filtered, and the listener goes to the abstract socket with this name.
+    /// It has files. Whoever gets this option connects to the abstract socket with this name, and passes the filter's listener on there.
     pub filter: Option<String>,
 }
 

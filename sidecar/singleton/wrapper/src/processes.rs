@@ -72,13 +72,18 @@ pub(super) fn descendants(except: &[Pid]) -> io::Result<Vec<Pid>> {
     Ok(found)
 }
 
-/// Lists the processes of the run that is about to start, parents first. This process's own children are its watchdog, probes and hooks.
-pub(super) fn of_next_run() -> io::Result<outrigger_capture::Program> {
-    let unrelated = descendants(&[])?;
-    Ok(std::sync::Arc::new(move || {
-        let all = descendants(&unrelated).unwrap_or_default().into_iter();
-        all.filter(|pid| parent(*pid) != Some(getpid())).map(|pid| pid.as_raw_pid().unsigned_abs()).collect()
-    }))
+/// The descendants of a helper, parents first. Unlike [`descendants`], it fails instead of leaving one out.
+pub(super) fn all_below(helper: u32) -> io::Result<Vec<u32>> {
+    outrigger_seccomp::observation()?;
+    let (family, mut seen) = (Family::read()?, HashSet::new());
+    let mut found =
+        family.children(Pid::from_raw(helper.cast_signed()).ok_or(io::ErrorKind::InvalidInput)?)?;
+    let mut next = 0;
+    while let Some(pid) = found.get(next).copied() {
+        found.extend(family.children(pid)?.into_iter().filter(|child| seen.insert(*child)));
+        next += 1;
+    }
+    Ok(found.into_iter().map(|pid| pid.as_raw_pid().unsigned_abs()).collect())
 }
 
 /// Visits each descendant of this process, without `except` and theirs, before it looks for that one's children.

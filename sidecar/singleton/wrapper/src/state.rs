@@ -23,7 +23,7 @@ const STOP_SKEW: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// It has never been a candidate, for this reason.
+    /// It is no candidate, for this reason.
     Outside(String),
     Standby,
     Leading(Leadership),
@@ -93,6 +93,8 @@ pub(super) struct State {
     pub(super) program: Option<Running>,
     /// This process works on the files before or after the program's run, and shows this phase.
     pub(super) files_phase: Option<Phase>,
+    /// Why this node could not serve the files. A leader has this only once it gives way.
+    pub(super) unfit: Option<String>,
     /// This process was told to stop, and starts no program any more.
     pub(super) is_stopping: bool,
     /// The token that the operator has sent to the back of the queue.
@@ -116,6 +118,7 @@ impl State {
             successor: Successor::Awaited,
             program: None,
             files_phase: None,
+            unfit: None,
             is_stopping: false,
             requeued: None,
             shutdown_at: None,
@@ -131,7 +134,7 @@ impl State {
 
     /// When the program that got `token` must be stopped. The last tenth of the TTL is for clock drift, and for the kill to take effect.
     pub(super) fn deadlines(&self, token: i64) -> Deadlines {
-        let held = self.leadership().filter(|leadership| leadership.token == token);
+        let held = self.leadership().filter(|leadership| leadership.token == token && self.unfit.is_none());
         held.map_or_else(Deadlines::default, |Leadership { expires, .. }| Deadlines {
             terminate: expires.saturating_sub(self.ttl * 3 / 10),
             kill: expires.saturating_sub(self.ttl / 10),

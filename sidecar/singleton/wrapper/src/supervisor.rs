@@ -13,7 +13,7 @@ use outrigger_text::error_chain;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::sync::{mpsc, watch};
 
-use super::guests::Guests;
+use super::guests::{Admission, Guests};
 use super::probes::{self, Kind, Probes};
 use super::program::Program;
 use super::run::{Action, Cause, End, Observed, Run};
@@ -25,6 +25,8 @@ use crate::options::{Options, Scheduling, TIMEOUT_VARIABLE};
 
 /// How often a failing probe is logged, with its error.
 const PROBE_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// For how long a leader that gives way waits for its killed processes. One that hangs on the disk runs no code again, and is left behind.
+const UNFIT_EXIT: Duration = Duration::from_secs(2);
 /// How often an unprivileged wrapper looks for processes that it could not stop.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -69,7 +71,7 @@ impl<'a> Supervisor<'a> {
                 if state.is_stopping {
                     return Ok(End::Withdraw);
                 }
-                if state.requeued.is_some() && state.requeued == state.token {
+                if state.token.is_some() && (state.requeued == state.token || state.unfit.is_some()) {
                     return Ok(End::Requeue);
                 }
                 state.leadership().filter(|held| now() < state.deadlines(held.token).terminate).cloned()
@@ -116,10 +118,10 @@ impl<'a> Supervisor<'a> {
             end
         } else {
             ids::skip_to_own();
-            let filter = session.observe(processes::of_next_run()?)?;
+            let handover = session.observe(processes::all_below)?;
             let clients = Clients::new(session.barrier());
-            self.guests.admit_commands(session.barrier());
-            let end = self.supervise(held, Some((&session, &clients)), filter).await?;
+            self.guests.admit_commands(Admission { barrier: session.barrier(), handover: handover.clone() });
+            let end = self.supervise(held, Some((&session, &clients)), Some(handover)).await?;
             self.state.send_modify(|state| {
                 state.program = None;
                 state.files_phase = Some(Phase::Stopping);
@@ -159,6 +161,7 @@ impl<'a> Supervisor<'a> {
             pre_stop: None,
             audit: (!processes::can_stop_any()).then(Audit::default),
             is_denial_logged: false,
+            killed_at: None,
         };
         loop {
             // The watchdog may have acted on the previous deadline, so a renewal after it comes too late.
@@ -207,10 +210,13 @@ struct Active<'a> {
     pre_stop: Option<Pid>,
     audit: Option<Audit>,
     is_denial_logged: bool,
+    /// When all its processes had first been sent SIGKILL.
+    killed_at: Option<Duration>,
 }
 
 impl Active<'_> {
     fn step(&mut self, deadlines: Deadlines) -> Result<Option<End>> {
+        self.session.inspect(|session| session.lead_until(deadlines.kill));
         if deadlines.kill != self.guarded_until && self.program.guard(deadlines.kill) {
             self.guarded_until = deadlines.kill;
         }
@@ -263,7 +269,8 @@ impl Active<'_> {
             has_busy_clients: false,
             is_pre_stop_running: self.pre_stop.is_some(),
             exit_code: self.program.exit_code,
-            is_gone: self.program.is_gone()?,
+            is_gone: self.program.is_gone()?
+                || (state.unfit.is_some() && self.killed_at.is_some_and(|at| now() >= at + UNFIT_EXIT)),
         })
     }
 
@@ -314,7 +321,10 @@ impl Active<'_> {
 
     /// Fails if this process must exit to end the program.
     fn kill(&mut self) -> Result<()> {
-        let Err(error) = self.program.kill_all() else { return Ok(()) };
+        let Err(error) = self.program.kill_all() else {
+            self.killed_at.get_or_insert_with(now);
+            return Ok(());
+        };
         if processes::is_init() {
             return Err(WrapperError::Unkillable(Box::new(error)));
         }
@@ -340,6 +350,9 @@ impl Active<'_> {
 
     fn describe(&self, cause: Cause) -> String {
         match cause {
+            Cause::Deposed if self.state.borrow().unfit.is_some() => {
+                "giving way to a standby: killing the program".to_owned()
+            }
             Cause::Deposed => {
                 "the leadership is lost or cannot be confirmed: stopping the program".to_owned()
             }

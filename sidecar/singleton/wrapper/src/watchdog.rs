@@ -14,13 +14,14 @@ use std::os::unix::process::CommandExt as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use outrigger_seccomp::Tracer;
 use outrigger_text::error_chain;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions};
+use rustix::process::{Pid, Signal};
 
 use super::{TICK, ids, log, now, processes, signals};
 use crate::error::{Result, WrapperError};
-use crate::options::Watchdog;
+use crate::options::{Scheduling, Watchdog};
 
 pub(super) fn run(args: &Watchdog) -> ! {
     let Err(error) = start_and_guard(args);
@@ -46,10 +47,11 @@ fn start_and_guard(args: &Watchdog) -> Result<Infallible> {
         return Err(WrapperError::DeadlinePassed);
     }
     let (started, main) = mpsc::channel();
-    let (reports, is_filtered) = (wrapper.try_clone().ok(), args.scheduling.filter.is_some());
-    std::thread::Builder::new().spawn(move || main.recv().map(|main| reap(main, reports, is_filtered)))?;
+    let (reports, tracer) = (wrapper.try_clone().ok(), Tracer::new(args.scheduling.filter.as_deref())?);
+    let scheduling = Scheduling { filter: tracer.filter(), ..args.scheduling.clone() };
+    std::thread::Builder::new().spawn(move || main.recv().map(|main| reap(main, reports, tracer)))?;
     ids::skip_to_program();
-    let main = processes::child(&args.command, &args.scheduling).process_group(args.group).spawn()?;
+    let main = processes::child(&args.command, &scheduling).process_group(args.group).spawn()?;
     let main = Pid::from_child(&main);
 
     // From here on, an error must end the program before it ends this process.
@@ -105,15 +107,10 @@ fn read_deadline(wrapper: &mut UnixStream) -> io::Result<Duration> {
 }
 
 /// Reaps children, and ends this process after the last one.
-fn reap(main: Pid, mut wrapper: Option<UnixStream>, is_filtered: bool) {
-    if is_filtered {
-        outrigger_seccomp::follow_shells(main.as_raw_pid());
-    }
+fn reap(main: Pid, mut wrapper: Option<UnixStream>, mut tracer: Tracer) {
     let mut code = u8::MAX;
     loop {
-        match rustix::process::wait(WaitOptions::empty()) {
-            Ok(Some((pid, status))) if outrigger_seccomp::resume_shell(pid.as_raw_pid(), status.as_raw()) => {
-            }
+        match tracer.wait(Duration::MAX) {
             Ok(Some((pid, status))) if pid == main => {
                 code = processes::exit_code(status);
                 // If the wrapper has died, the other thread notices it.

@@ -6,23 +6,22 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, MAX_LINKS, MAX_SIZE, Piece};
-use outrigger_settings::files::MAX_BYTES;
+use outrigger_settings::files::{Cause, MAX_BYTES};
 use rustix::fs::OFlags;
 
 use super::Capture;
-use crate::contents::{Part, Source, open};
+use crate::contents::{Part, Source, inode_of, lookup, open};
 use crate::error::CaptureError;
 use crate::namespace::kind_of;
-use crate::threads::inode_of;
 
 /// How much of the files one cut audits. Opening a file counts as a chunk.
 const AUDIT_BYTES: u64 = 4 << 20;
 
 /// A file that is where its names say.
-struct Found {
+pub(super) struct Found {
     path: PathBuf,
-    handle: File,
-    metadata: Metadata,
+    pub(super) handle: File,
+    pub(super) metadata: Metadata,
 }
 
 impl Capture {
@@ -36,8 +35,11 @@ impl Capture {
             };
             has_read = true;
             self.namespace.last_change = Some(path);
-            // The other files go on after an error, because they may have shrunk.
-            result = result.and(self.examine(file, doubt).map(drop));
+            // A suspect is compared in full anyway, and once more when it stops being one.
+            if !self.suspects.contains(file) {
+                // The other files go on after an error, because they may have shrunk.
+                result = result.and(self.examine(file, doubt).map(drop));
+            }
         }
         result.map(|()| has_read)
     }
@@ -55,7 +57,7 @@ impl Capture {
             }
             Err(error) => Err(error),
         };
-        outcome.inspect_err(|_| drop(self.doubts.insert(file, Doubt::All)))
+        outcome.inspect_err(|_| drop(self.doubts.insert(file, Doubt::All(Cause::Unknown))))
     }
 
     /// Stores the chunks whole that keep the log long. Returns whether there were any.
@@ -94,10 +96,10 @@ impl Capture {
             left = left.saturating_sub(size.saturating_sub(range.start).max(CHUNK_BYTES));
             self.audited_bytes = if range.end < size { range.end } else { 0 };
             self.unaudited.start = file + u64::from(self.audited_bytes == 0);
-            let Some(found) = self.find(file)?.filter(|_| !self.mapped.contains(&file)) else { continue };
+            let Some(found) = self.find(file)?.filter(|_| !self.suspects.contains(file)) else { continue };
             let has_changed = self.compare(file, &found, size, &range)?;
             if has_changed || found.metadata.len() != size {
-                self.doubts.insert(file, Doubt::All);
+                self.doubts.insert(file, Doubt::All(Cause::Unexplained));
                 self.examine_doubts()?;
                 differing.push(found.path);
             }
@@ -105,16 +107,19 @@ impl Capture {
         Ok(differing)
     }
 
-    fn find(&self, file: u64) -> Result<Option<Found>, CaptureError> {
+    pub(super) fn find(&mut self, file: u64) -> Result<Option<Found>, CaptureError> {
         let (Some(path), Some(node)) = (self.namespace.names.path(file), self.namespace.node(file)) else {
             return Ok(None);
         };
         let flags = if node.kind == Kind::File { OFlags::empty() } else { OFlags::PATH };
-        let opened = open(&self.monitor.scope.root.join(&path), flags).map_err(CaptureError::io(&path))?;
+        let opened = lookup().and_then(|()| open(&self.monitor.scope.root.join(&path), flags));
+        let opened = opened.map_err(CaptureError::io(&path))?;
         let is_expected = |(_, metadata): &(File, Metadata)| {
             inode_of(metadata) == node.inode && kind_of(metadata) == Some(node.kind)
         };
-        Ok(opened.filter(is_expected).map(|(handle, metadata)| Found { path, handle, metadata }))
+        let found = opened.filter(is_expected).map(|(handle, metadata)| Found { path, handle, metadata });
+        found.iter().filter(|found| found.metadata.is_file()).for_each(|it| self.look_for_writers(file, it));
+        Ok(found)
     }
 
     fn examine_other(&mut self, file: u64, found: &Found) -> Result<(), CaptureError> {
@@ -136,18 +141,24 @@ impl Capture {
         if metadata.nlink() > entry.names.len() as u64 {
             let is_new = self.monitor.lock().watcher.watch_linked(inode_of(metadata), handle);
             if is_new.map_err(CaptureError::watch(path))? {
-                doubt = Doubt::All;
+                doubt.merge(Doubt::All(Cause::New));
             }
         }
         if self.linked_in.remove(&file).is_some() {
-            self.monitor.lock().watcher.watch_for_now(inode_of(metadata), handle);
-            doubt = Doubt::All;
+            self.watch_unnamed_writers(file, found);
+            doubt.merge(Doubt::All(Cause::New));
         }
         let old = self.tree.entries().get(&file).map(|old| (old.size, old.modified_nanos));
         self.rewrites.note_size(file, path, old.is_some_and(|(old_size, _)| size < old_size));
         let mut has_changed = false;
         match (doubt, old) {
             (Doubt::Entry, Some(old)) if old == (size, entry.modified_nanos) => {}
+            // A call that was to append has left no trace, so the event that it was counted for is another writer's.
+            (Doubt::Ranges(ranges), Some((old_size, _)))
+                if size == old_size && ranges.last().is_some_and(|last| last.start >= size) =>
+            {
+                has_changed = self.compare_all(file, found, Cause::Unexplained)?;
+            }
             (Doubt::Ranges(mut ranges), Some((old_size, _))) => {
                 if size != old_size {
                     ranges.insert(size.min(old_size)..u64::MAX);
@@ -156,16 +167,17 @@ impl Capture {
                     has_changed |= self.compare(file, found, size, range)?;
                 }
             }
-            (Doubt::Entry | Doubt::Ranges(_) | Doubt::All, _) => {
-                has_changed = self.compare_all(file, found)?
+            (Doubt::Entry | Doubt::Ranges(_), _) => {
+                has_changed = self.compare_all(file, found, Cause::Status)?
             }
+            (Doubt::All(cause), _) => has_changed = self.compare_all(file, found, cause)?,
         }
         self.tree.set_entry(entry);
         Ok(has_changed)
     }
 
     /// A writer outside the filter queues its event only after it has released the file. But it sets the file's times before it writes.
-    fn compare_all(&mut self, file: u64, found: &Found) -> Result<bool, CaptureError> {
+    fn compare_all(&mut self, file: u64, found: &Found, cause: Cause) -> Result<bool, CaptureError> {
         let Found { path, handle, metadata } = found;
         let bytes = metadata.len().min(metadata.blocks() * 512);
         if bytes > 2 * MAX_BYTES {
@@ -175,6 +187,7 @@ impl Capture {
         if self.tree.entries().get(&file).is_none_or(|old| old.size < metadata.len()) {
             self.check_bytes(2 * MAX_BYTES)?;
         }
+        self.monitor.meter.note_comparison(cause, bytes);
         let source = Source { handle, file, size: metadata.len() };
         source.await_writes();
         let has_changed = self.compare(file, found, metadata.len(), &(0..u64::MAX))?;
@@ -183,7 +196,7 @@ impl Capture {
         let version = |metadata: &Metadata| (metadata.len(), metadata.ctime(), metadata.ctime_nsec());
         let is_disturbed = version(&after) != version(metadata);
         if is_disturbed {
-            self.doubts.insert(file, Doubt::All);
+            self.doubts.insert(file, Doubt::All(cause));
         }
         Ok(has_changed || is_disturbed)
     }

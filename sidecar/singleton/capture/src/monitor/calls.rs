@@ -1,19 +1,17 @@
-//! What becomes of each reported call.
+//! What becomes of each reported call. A call whose target cannot be examined is taken for the worst that it could be.
 //!
-//! Every call is received at once, also during a cut, because a signal can fail a call only until then.
+//! Every call is received at once, also during a cut, because a signal can interrupt a call only until then.
 
 use std::fs::Metadata;
-use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use nix::libc::{ECONNRESET, EIO};
-use outrigger_seccomp::{Call, Listener, Notification, Response};
+use nix::libc::{ECONNRESET, EIO, O_ACCMODE, O_RDONLY};
+use outrigger_seccomp::{Call, Notification, PathAt, Response, Thread, is_planted};
 
 use super::{Mode, Monitor, State};
+use crate::contents::inode_of;
 use crate::sqlite;
-use crate::threads::{Thread, inode_of};
 
 /// A smaller file is compared in full, which costs less than its watches.
 const COUNTED_BYTES: u64 = 32 << 10;
@@ -24,98 +22,125 @@ const CUT_BYTES: u64 = 4 << 20;
 const HOLD_BYTES: u64 = 2 * CUT_BYTES;
 /// The queues hold 16,384 events by default, and each write adds two.
 const DRAIN_EVERY: u64 = 512;
+const CONTINUE: Verdict = Verdict::Respond(Response::Continue);
+
+/// A call's descriptor, and what it refers to.
+struct Target {
+    fd: i32,
+    metadata: Metadata,
+}
 
 enum Verdict {
     Respond(Response),
     /// It is examined again after the cut, because a descriptor's position may have moved by then.
     Hold,
-    /// It gets the response once the earlier changes are stored, and fails with the error if they never are.
+    /// It is output. It gets the response once the earlier changes are stored, and fails with the error if they never are.
     AfterStore(Response, i32),
+    /// The same, but it may also write to a stored file, so it is then examined again.
+    AgainAfterStore,
 }
 
 impl Monitor {
-    pub(super) fn receive(&self, listener: Listener) -> io::Result<()> {
-        let listener = Arc::new(listener);
-        self.lock().listener = Some(Arc::clone(&listener));
-        let result = loop {
-            match listener.receive() {
-                Ok(Some(notification)) => self.handle(notification),
-                ended => break ended.map(drop),
+    /// `has_waited` says that the changes before this call are stored.
+    pub(super) fn handle(&self, notification: Notification, has_waited: bool) {
+        let Notification { thread, call, .. } = notification;
+        let target = match call {
+            Call::Write { fd, .. } | Call::Truncate { fd, .. } | Call::Sync { fd } | Call::Map { fd, .. } => {
+                thread.metadata(fd).ok().map(|metadata| Target { fd, metadata })
             }
-        };
-        self.lock().listener = None;
-        result
-    }
-
-    pub(super) fn handle(&self, notification: Notification) {
-        let thread = Thread(notification.thread);
-        let target = match notification.call {
-            Call::Write { fd, .. } | Call::Truncate { fd, .. } | Call::Sync { fd } | Call::Map { fd } => {
-                Some((fd, thread.metadata(fd)))
-            }
-            Call::SyncAll => None,
+            Call::SyncAll | Call::Unprotect { .. } | Call::Link(_) | Call::Name(..) => None,
         };
         let mut state = self.lock();
-        let Some(listener) = state.listener.clone() else { return };
         let State { writes, watcher, waiting_since, .. } = &mut *state;
         writes.end(thread, &mut watcher.changes);
-        let since = waiting_since.remove(&thread.0);
+        let since = waiting_since.remove(&thread);
         state.notice_close();
-        let verdict = match target {
-            Some((fd, Ok(metadata))) => self.judge(&mut state, &notification, fd, &metadata),
-            // The kernel will refuse the descriptor too.
-            Some((_, Err(error))) if error.kind() == io::ErrorKind::NotFound => {
-                Verdict::Respond(Response::Continue)
-            }
-            // It may be a send. If it is a write, that counts as one from outside the filter.
-            Some((_, Err(_))) => {
-                state.opaque = Some(thread.0);
-                Verdict::AfterStore(Response::Continue, EIO)
-            }
-            None => self.judge_sync(Response::Continue),
+        let verdict = match &target {
+            Some(target) => self.judge_descriptor(&mut state, &notification, target, has_waited),
+            None => self.judge(&mut state, thread, call),
         };
         match verdict {
-            Verdict::AfterStore(response, error) if !self.is_quiet_in(&state) => {
-                state.waiting_since.insert(thread.0, Instant::now());
-                drop(state);
-                self.respond_after_store(listener, notification, [response, Response::Fail(error)]);
-            }
-            Verdict::Respond(response) | Verdict::AfterStore(response, _) => {
+            Verdict::Respond(response) => {
                 let write = state.writes.unreleased(thread);
                 drop(state);
-                listener.respond(&notification, response);
+                notification.respond(response);
                 if let Some(number) = write {
                     self.lock().writes.released(thread, number);
                 }
             }
             Verdict::Hold => {
-                state.waiting_since.insert(thread.0, since.unwrap_or_else(Instant::now));
+                state.waiting_since.insert(thread, since.unwrap_or_else(Instant::now));
                 state.held.push(notification);
+            }
+            Verdict::AfterStore(response, error) => {
+                state.waiting_since.insert(thread, Instant::now());
+                drop(state);
+                self.respond_after_store(notification, Some(response), error);
+            }
+            Verdict::AgainAfterStore => {
+                state.waiting_since.insert(thread, Instant::now());
+                drop(state);
+                self.respond_after_store(notification, None, EIO);
             }
         }
     }
 
-    fn judge(&self, state: &mut State, notification: &Notification, fd: i32, target: &Metadata) -> Verdict {
-        let thread = Thread(notification.thread);
-        let is_held = matches!(state.mode, Mode::Held | Mode::Closed) && !crate::is_planted("no-hold");
-        match notification.call {
-            Call::Write { .. } if target.file_type().is_socket() => {
-                let socket = target.ino();
-                if state.mode == Mode::Closed {
-                    Verdict::Hold
-                } else if state.sockets.passes(socket)
-                    || self.is_quiet_in(state)
-                    || state.sockets.identify(socket)
-                {
-                    Verdict::Respond(Response::Continue)
-                } else {
-                    Verdict::AfterStore(Response::Continue, ECONNRESET)
-                }
+    /// For a call that has no descriptor, or one that cannot be examined. With `hidepid`, that looks the same as a closed one.
+    fn judge(&self, state: &mut State, thread: Thread, call: Call) -> Verdict {
+        let State { unseen, watcher, .. } = state;
+        match call {
+            Call::Write { .. } | Call::Map { .. } if is_planted("unknown-is-unchanged") => CONTINUE,
+            // It may be a send. If it is a write, that counts as one from outside the filter.
+            Call::Write { .. } | Call::Truncate { .. } => {
+                unseen.opaque = Some(thread).filter(|thread| !thread.is_examinable()).or(unseen.opaque);
+                unseen.note_unknown_write(thread, watcher);
+                Verdict::AfterStore(Response::Continue, EIO)
             }
-            Call::Write { .. } | Call::Truncate { .. }
-                if target.is_file() && !state.is_ended && self.may_be_stored(state, thread, fd, target) =>
-            {
-                if is_held {
+            Call::Map { is_writable: true, .. } => {
+                watcher.become_blind();
+                CONTINUE
+            }
+            Call::Map { is_writable: false, .. } => {
+                unseen.may_unprotect = true;
+                CONTINUE
+            }
+            Call::Unprotect { address, length } => {
+                let addresses = address..address.saturating_add(length);
+                if unseen.note_unprotect(thread, addresses, &self.scope, watcher).is_err() {
+                    watcher.become_blind();
+                }
+                CONTINUE
+            }
+            Call::Sync { .. } | Call::SyncAll => self.judge_sync(state, Response::Continue),
+            Call::Link([_, name]) => {
+                if !self.scope.has_all_links() {
+                    unseen.note_link(thread);
+                }
+                self.judge_names(state, thread, [Some(name), None])
+            }
+            Call::Name(first, second) => self.judge_names(state, thread, [Some(first), second]),
+        }
+    }
+
+    fn judge_descriptor(
+        &self,
+        state: &mut State,
+        notification: &Notification,
+        &Target { fd, metadata: ref target }: &Target,
+        has_waited: bool,
+    ) -> Verdict {
+        let (thread, kind) = (notification.thread, target.file_type());
+        match notification.call {
+            Call::Write { .. } if kind.is_socket() => self.judge_send(state, target.ino()),
+            Call::Write { .. } if kind.is_block_device() => Verdict::AfterStore(Response::Continue, EIO),
+            Call::Write { .. } | Call::Truncate { .. } if kind.is_file() => {
+                if !has_waited && self.is_lasting_write(state, thread, fd, target) {
+                    return Verdict::AgainAfterStore;
+                }
+                if state.ledger.is_ended() || !self.may_be_stored(state, thread, fd, target) {
+                    return CONTINUE;
+                }
+                if matches!(state.mode, Mode::Held | Mode::Closed) && !is_planted("no-hold") {
                     return Verdict::Hold;
                 }
                 // A cut that waits for a rewrite must let it finish.
@@ -124,38 +149,99 @@ impl Monitor {
                     return Verdict::Hold;
                 }
                 self.begin_write(state, notification, fd, target);
-                Verdict::Respond(Response::Continue)
+                CONTINUE
             }
             // The quorum takes the disk's place.
             Call::Sync { .. }
-                if thread.path(fd).is_ok_and(|path| self.scope.stores(&path, target.is_dir())) =>
+                if thread.path(fd).is_ok_and(|path| self.scope.stores(&path, kind.is_dir())) =>
             {
-                self.judge_sync(Response::Succeed)
+                self.judge_sync(state, Response::Succeed)
             }
             Call::Sync { .. } => {
                 state.written.note_sync(inode_of(target));
-                Verdict::Respond(Response::Continue)
+                self.judge_sync(state, Response::Continue)
             }
-            Call::Map { .. }
-                if target.is_file() && !thread.path(fd).is_ok_and(|path| sqlite::is_index(&path)) =>
-            {
-                state.mapped.insert(inode_of(target), 0);
-                state.watcher.changes.inodes.entry(inode_of(target)).or_default().is_unknown = true;
-                Verdict::Respond(Response::Continue)
+            Call::Map { is_writable, .. } if kind.is_file() => {
+                let path = thread.path(fd);
+                if path.as_ref().is_ok_and(|path| sqlite::is_index(path)) {
+                    return CONTINUE;
+                }
+                if is_writable {
+                    let is_lasting =
+                        target.nlink() > 0 && !path.is_ok_and(|path| !self.scope.is_lasting(&path));
+                    state.unseen.note_mapping(inode_of(target), is_lasting, &mut state.watcher);
+                } else if !thread.position(fd).is_ok_and(|(_, flags)| flags & O_ACCMODE == O_RDONLY) {
+                    state.unseen.may_unprotect = true;
+                }
+                CONTINUE
             }
-            Call::Write { .. } | Call::Truncate { .. } | Call::Map { .. } | Call::SyncAll => {
-                Verdict::Respond(Response::Continue)
-            }
+            Call::Write { .. }
+            | Call::Truncate { .. }
+            | Call::Map { .. }
+            | Call::SyncAll
+            | Call::Unprotect { .. }
+            | Call::Link(_)
+            | Call::Name(..) => CONTINUE,
         }
     }
 
-    /// A program may remove its input from another volume once a sync has returned. If there is no such volume, the sync need not wait.
-    fn judge_sync(&self, response: Response) -> Verdict {
-        if self.scope.has_other_volume {
-            Verdict::AfterStore(response, EIO)
-        } else {
-            Verdict::Respond(response)
+    fn judge_send(&self, state: &mut State, socket: u64) -> Verdict {
+        if state.mode == Mode::Closed {
+            return Verdict::Hold;
         }
+        if state.sockets.passes(socket) {
+            return CONTINUE;
+        }
+        // The lookup is not worth its time while nothing waits anyway.
+        if self.may_pass(state) {
+            // If the gate has this connection, it counts the output.
+            if !state.sockets.has_unidentified() {
+                self.meter.note_wait(Duration::ZERO);
+            }
+            return CONTINUE;
+        }
+        if state.sockets.identify(socket) {
+            CONTINUE
+        } else {
+            Verdict::AfterStore(Response::Continue, ECONNRESET)
+        }
+    }
+
+    /// A program may remove its input from another disk once a sync has returned. That removal waits, so the sync need not, unless the
+    /// filter could miss it.
+    fn judge_sync(&self, state: &State, response: Response) -> Verdict {
+        let could_miss = self.scope.shares_volume
+            || state.unseen.has_lasting_mapping()
+            || (self.scope.has_lasting && state.watcher.is_blind());
+        if could_miss { Verdict::AfterStore(response, EIO) } else { Verdict::Respond(response) }
+    }
+
+    /// A change on a disk that outlasts the directory is output.
+    fn judge_names(&self, state: &mut State, thread: Thread, paths: [Option<PathAt>; 2]) -> Verdict {
+        let may_last = |path: PathAt| {
+            !thread
+                .path_at(path)
+                .and_then(|path| self.scope.leads_to_lasting(&path))
+                .is_ok_and(|lasts| !lasts)
+        };
+        if self.may_wait_outside(state) && paths.into_iter().flatten().any(may_last) {
+            Verdict::AfterStore(Response::Continue, EIO)
+        } else {
+            CONTINUE
+        }
+    }
+
+    /// The same for a write. The program's log is no such change, nor is a temporary file without a name.
+    fn is_lasting_write(&self, state: &mut State, thread: Thread, fd: i32, target: &Metadata) -> bool {
+        self.scope.has_lasting
+            && target.nlink() > 0
+            && !state.sockets.is_stream(inode_of(target))
+            && !thread.path(fd).is_ok_and(|path| !self.scope.is_lasting(&path))
+            && self.may_wait_outside(state)
+    }
+
+    fn may_wait_outside(&self, state: &mut State) -> bool {
+        self.scope.has_lasting && !is_planted("outside-passes") && !self.may_pass(state)
     }
 
     /// The result is cached. If the file has been moved into the directory since, its writes count as writes from outside the filter.
@@ -170,7 +256,7 @@ impl Monitor {
     }
 
     fn begin_write(&self, state: &mut State, notification: &Notification, fd: i32, target: &Metadata) {
-        let (thread, inode) = (Thread(notification.thread), inode_of(target));
+        let (thread, inode) = (notification.thread, inode_of(target));
         if target.len() >= COUNTED_BYTES
             && !state.watcher.is_counted(inode)
             && let Ok(path) = thread.path(fd)
@@ -189,19 +275,19 @@ impl Monitor {
         }
     }
 
-    fn respond_after_store(
-        &self,
-        listener: Arc<Listener>,
-        notification: Notification,
-        responses: [Response; 2],
-    ) {
-        let [stored, lost] = responses;
+    /// Without a response, the call is examined again.
+    fn respond_after_store(&self, notification: Notification, response: Option<Response>, error: i32) {
         let monitor = self.own.clone();
         self.after_store(Box::new(move |is_stored| {
-            if let Some(monitor) = monitor.upgrade() {
+            let monitor = monitor.upgrade();
+            if let Some(monitor) = &monitor {
                 monitor.lock().waiting_since.remove(&notification.thread);
             }
-            listener.respond(&notification, if is_stored { stored } else { lost });
+            match (monitor.filter(|_| is_stored), response) {
+                (Some(_), Some(response)) => notification.respond(response),
+                (Some(monitor), None) => monitor.handle(notification, true),
+                (None, _) => notification.respond(Response::Fail(error)),
+            }
         }));
     }
 }

@@ -2,22 +2,22 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::Duration;
 
 use outrigger_files::Inode;
+use outrigger_seccomp::Thread;
 
-use super::Monitor;
-use crate::holders::mapped_files;
+use super::{Monitor, State};
+use crate::holders::{Mapping, mappings_in, other_processes};
+use crate::program::Program;
 use crate::sockets::Diagnostics;
 use crate::sqlite;
-use crate::threads::Thread;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The mappings are read in every this many surveys. The filter reports a new one at once, unless `mprotect` makes it writable.
+/// The mappings are read in every this many surveys. That finds those that have ended, and those of processes outside the filter.
 const MAPS_EVERY: u64 = 8;
 /// How many written files are remembered.
 const MAX_WRITTEN: usize = 4096;
@@ -70,13 +70,15 @@ pub(super) fn repeat(monitor: &Weak<Monitor>) {
         let mut suspects = std::mem::take(&mut monitor.lock().sockets.suspects);
         suspects.retain(|socket| !external.contains(socket));
         if number % MAPS_EVERY == 0 {
-            survey_mappings(&monitor, &program());
+            survey_mappings(&monitor, &program);
             survey_databases(&monitor);
         }
         if suspects.is_empty() {
             continue;
         }
-        let own = sockets_of(&program());
+        // A command is a client like any other, because what it prints does not wait.
+        let processes = program.sources.first().and_then(|source| (program.descendants)(source.helper).ok());
+        let own = sockets_of(&processes.unwrap_or_default());
         suspects.retain(|socket| own.contains(socket));
         let internal = internal_among(&suspects, &own, &diagnostics);
         external.retain(|socket| own.contains(socket));
@@ -87,27 +89,24 @@ pub(super) fn repeat(monitor: &Weak<Monitor>) {
     }
 }
 
-/// A survey can miss a mapping that is just being made, or a process that is just being forked. So a mapping is forgotten only after several surveys have missed it.
-fn survey_mappings(monitor: &Monitor, processes: &[u32]) {
+fn survey_mappings(monitor: &Monitor, program: &Program) {
+    let listed = program.processes();
+    let mut is_complete = listed.is_ok();
+    let own: HashSet<u32> = listed.into_iter().flatten().collect();
     let mut found = HashSet::new();
-    let mut is_complete = true;
-    for process in processes {
-        match Thread(*process).as_owner(|| fs::read(format!("/proc/{process}/maps"))) {
-            Ok(text) => found.extend(mapped_files(&text, |_| true)),
-            Err(error) => is_complete &= error.kind() != io::ErrorKind::PermissionDenied,
+    for process in own.iter().copied().chain(other_processes().filter(|other| !own.contains(other))) {
+        let is_own = own.contains(&process);
+        // Another process's files elsewhere are left alone, because their file system may hang.
+        let counts = |it: &&Mapping| it.is_writable && (is_own || monitor.scope.contains(&it.path));
+        match mappings_in(process) {
+            Ok(all) => {
+                found.extend(all.iter().flat_map(|(_, all)| all).filter(counts).flat_map(Mapping::inodes))
+            }
+            Err(_) => is_complete &= !is_own,
         }
     }
-    let mut state = monitor.lock();
-    let before: HashSet<Inode> = state.mapped.keys().copied().collect();
-    state.mapped.retain(|_, misses| {
-        *misses += u8::from(is_complete);
-        *misses <= 2
-    });
-    state.mapped.extend(found.into_iter().map(|inode| (inode, 0)));
-    let after: HashSet<Inode> = state.mapped.keys().copied().collect();
-    for inode in before.symmetric_difference(&after) {
-        state.watcher.changes.inodes.entry(*inode).or_default().is_unknown = true;
-    }
+    let State { unseen, watcher, .. } = &mut *monitor.lock();
+    unseen.note_survey(&found, is_complete, watcher);
 }
 
 fn survey_databases(monitor: &Monitor) {

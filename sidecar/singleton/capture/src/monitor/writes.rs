@@ -1,15 +1,18 @@
 //! The program's writes to files, from their release until it is proved that they have ended.
 //!
 //! Nothing reports the end of a call. It is proved by the thread's next call, by its count of finished writes, or by its being asleep,
-//! stopped or gone: a write to a file never sleeps interruptibly.
+//! stopped or gone: a write to a file never sleeps interruptibly, and `splice`, which does, is refused.
+//!
+//! A call that has failed has caused no event. So a call counts only with proof that it has written, or it could explain another writer's.
 
 use std::collections::HashMap;
 use std::fs::{File, Metadata};
+use std::os::unix::fs::MetadataExt as _;
 
 use outrigger_files::{Changes, Inode};
-use outrigger_seccomp::{Call, Length, Position};
+use outrigger_seccomp::{Account, Call, Length, Position, Thread, is_planted};
 
-use crate::threads::{Account, Thread, inode_of};
+use crate::contents::inode_of;
 
 /// How many threads' accounts are kept open.
 const MAX_ACCOUNTS: usize = 64;
@@ -32,6 +35,10 @@ struct Unfinished {
     inode: Inode,
     /// The thread's account before the call, if the call will add to it.
     before: Option<Account>,
+    /// For a call that adds to no account: its file, with the size and the blocks that it had before.
+    footprint: Option<(File, [u64; 2])>,
+    /// It writes at or beyond the file's end. If it fails, the cut finds that the file has not grown.
+    appends: bool,
     /// How far it may advance a position that it shares with other threads.
     advance: u64,
     is_counted: bool,
@@ -64,6 +71,8 @@ impl Writes {
             number: self.count,
             inode,
             before: None,
+            footprint: None,
+            appends: false,
             advance: 0,
             is_counted,
             is_long: false,
@@ -86,15 +95,24 @@ impl Writes {
                 self.unread_bytes += length.clamp(least, most);
                 unfinished.is_long = length > most;
                 unfinished.before = if is_accounted { self.account(thread) } else { None };
-                if is_counted && !(crate::is_planted("dropped-range") && self.count.is_multiple_of(7)) {
-                    changes.note_range(self.range(write, position, length));
+                if is_counted && !(is_planted("dropped-range") && self.count.is_multiple_of(7)) {
+                    let range = self.range(write, position, length);
+                    unfinished.appends = is_accounted && range.start >= target.len() && !range.is_empty();
+                    changes.note_range(range);
                 }
                 unfinished.advance = if position == Position::Current { length } else { 0 };
             }
-            Call::Sync { .. } | Call::SyncAll | Call::Map { .. } => {}
+            Call::Sync { .. }
+            | Call::SyncAll
+            | Call::Map { .. }
+            | Call::Unprotect { .. }
+            | Call::Link(_)
+            | Call::Name(..) => {}
         }
-        // This call records no range if the file is not counted, so the file must be compared in full.
-        changes.is_unknown |= !is_counted;
+        if is_counted && !matches!(call, Call::Write { is_accounted: true, .. }) {
+            unfinished.footprint = thread.open(write.fd).ok().map(|file| (file, footprint(target)));
+        }
+        changes.is_uncounted |= !is_counted;
         self.count += 1;
         self.unfinished.insert(thread, unfinished);
     }
@@ -123,9 +141,15 @@ impl Writes {
             write.before.zip(after).and_then(|(before, after)| after.bytes.checked_sub(before.bytes));
         let [_, counted] = COUNTED_LENGTHS;
         self.unread_bytes += written.unwrap_or(0).saturating_sub(counted);
-        // A call that has written nothing has caused no event, and must not explain that of another process.
-        changes.inodes.entry(write.inode).or_default().calls +=
-            u64::from(write.is_counted && written != Some(0));
+        let has_resized =
+            |(file, before): (File, [u64; 2])| Some(footprint(&file.metadata().ok()?) != before);
+        // The account of a thread that has exited is gone.
+        let has_written = written.map(|bytes| bytes > 0).or_else(|| write.footprint.and_then(has_resized));
+        let changes = changes.inodes.entry(write.inode).or_default();
+        match has_written.or(write.appends.then_some(true)) {
+            Some(has_written) => changes.calls += u64::from(write.is_counted && has_written),
+            None => changes.is_unknown = true,
+        }
     }
 
     /// Returns whether all have ended.
@@ -134,7 +158,7 @@ impl Writes {
             let is_accounted = write.before.is_some_and(|before| {
                 self.read_account(**thread).is_some_and(|after| after.calls > before.calls)
             });
-            is_accounted || (write.is_released && !matches!(thread.state(), b'R' | b'D'))
+            is_accounted || (write.is_released && has_left_call(**thread))
         };
         let ended: Vec<Thread> =
             self.unfinished.iter().filter(has_ended).map(|(thread, _)| *thread).collect();
@@ -156,14 +180,18 @@ impl Writes {
         let (start, length) = match position {
             Position::At(offset) => (Some(offset), length),
             Position::InMemory(address) => {
-                (write.thread.read_words(address, 1).and_then(|mut words| words.pop()), length)
+                (write.thread.read_words(address, 1).ok().and_then(|mut words| words.pop()), length)
             }
             Position::Current => {
                 // The unfinished writes of other threads may advance the position before this one runs, or after it.
                 let others = self.unfinished.values().filter(|other| other.inode == inode_of(write.target));
                 let widened = others.map(|other| other.advance).fold(length, u64::saturating_add);
-                let found = write.thread.position(write.fd);
-                (found.map(|(offset, appends)| if appends { write.target.len() } else { offset }), widened)
+                let found = write.thread.position(write.fd).ok();
+                let appends = |flags: i32| flags & nix::libc::O_APPEND != 0;
+                (
+                    found.map(|(offset, flags)| if appends(flags) { write.target.len() } else { offset }),
+                    widened,
+                )
             }
         };
         start.map_or(0..u64::MAX, |start| start..start.saturating_add(length))
@@ -177,11 +205,20 @@ impl Writes {
         if self.accounts.len() >= MAX_ACCOUNTS {
             self.accounts.retain(|other, _| self.unfinished.contains_key(other));
         }
-        self.accounts.insert(thread, thread.open_account()?);
+        self.accounts.insert(thread, thread.open_account().ok()?);
         self.read_account(thread)
     }
 
     fn read_account(&self, thread: Thread) -> Option<Account> {
-        thread.account(self.accounts.get(&thread)?)
+        thread.account(self.accounts.get(&thread)?).ok()
     }
+}
+
+/// Whether it is proved that a thread has left the call on a file that it was let into.
+pub(super) fn has_left_call(thread: Thread) -> bool {
+    matches!(thread.state(), Ok(b'S' | b'T' | b't' | b'Z' | b'X'))
+}
+
+fn footprint(file: &Metadata) -> [u64; 2] {
+    [file.len(), file.blocks()]
 }

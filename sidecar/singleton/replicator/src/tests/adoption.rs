@@ -25,7 +25,7 @@ async fn the_program_starts_on_exactly_the_last_pass_and_the_old_directory_gets_
             (StdRng::seed_from_u64(seed), InMemory::default(), tempfile::tempdir().unwrap());
         let [old, scratch, new] = directories(top.path());
         fs::write(old.join("ballast"), random_bytes(&mut rng, 2 << 20)).unwrap();
-        let files = candidate(&new, &keyspace);
+        let mut files = candidate(&new, &keyspace);
         for pass in 0..4 {
             let is_done = Arc::new(AtomicBool::new(false));
             let (root, flag) = (old.clone(), Arc::clone(&is_done));
@@ -40,9 +40,12 @@ async fn the_program_starts_on_exactly_the_last_pass_and_the_old_directory_gets_
             adoption(&keyspace, &old, &scratch).copy(false).await.unwrap();
             is_done.store(true, Ordering::Relaxed);
             program.join().unwrap();
-            follow(&files).await;
+            follow(&mut files).await;
         }
-        assert!(tokio::time::timeout(Duration::from_millis(50), lead(&files)).await.is_err(), "seed {seed}");
+        assert!(
+            tokio::time::timeout(Duration::from_millis(50), lead(&mut files)).await.is_err(),
+            "seed {seed}"
+        );
 
         // Neither its size nor its time shows this change.
         let ballast = File::options().write(true).open(old.join("ballast")).unwrap();
@@ -50,7 +53,7 @@ async fn the_program_starts_on_exactly_the_last_pass_and_the_old_directory_gets_
         ballast.write_all_at(b"late", 700_000).and_then(|()| ballast.set_modified(time)).unwrap();
         let last = adoption(&keyspace, &old, &scratch).copy(true).await.unwrap();
         assert!((1..2 << 20).contains(&last.changed_bytes), "seed {seed}: {last:?}");
-        let mut replicator = lead(&files).await;
+        let mut replicator = lead(&mut files).await;
         assert!(state(&new) == state(&old), "seed {seed}");
 
         (0..20).for_each(|_| drop(change(&new, &mut rng)));

@@ -1,0 +1,103 @@
+//! What a stopped thread's registers say about its system call, on each architecture.
+
+use libc::{c_long, user_regs_struct};
+
+/// What the kernel's calls return after a signal. They are then made again: under `SA_RESTART`, always, or if no handler runs.
+pub(crate) const ERESTARTSYS: i32 = 512;
+pub(crate) const ERESTARTNOINTR: i32 = 513;
+#[cfg(target_arch = "x86_64")]
+const ERESTARTNOHAND: i32 = 514;
+
+/// The general registers of a stopped thread.
+#[derive(Clone, Copy)]
+pub(crate) struct Registers(pub(crate) user_regs_struct);
+
+impl Registers {
+    pub(crate) const fn zeroed() -> Self {
+        // SAFETY: The structure has only integers.
+        Self(unsafe { std::mem::zeroed() })
+    }
+}
+
+#[cfg(target_arch = "x86_64")]
+impl Registers {
+    const INSTRUCTION_BYTES: u64 = 2;
+
+    /// At a signal: the call that it has interrupted, and that would fail unless the handler has `SA_RESTART`.
+    pub(crate) fn interrupted_call(&self) -> Option<c_long> {
+        (self.0.rax.cast_signed() == -i64::from(ERESTARTSYS)).then_some(self.0.orig_rax.cast_signed())
+    }
+
+    /// Where the thread is, or where its call began.
+    pub(crate) const fn location(&self) -> u64 {
+        if self.0.orig_rax.cast_signed() < 0 { self.0.rip } else { self.0.rip - Self::INSTRUCTION_BYTES }
+    }
+
+    /// At the end of a call: makes the same instruction run again, as another call.
+    pub(crate) const fn with_call(mut self, number: c_long, [first, second]: [u64; 2]) -> Self {
+        self.0.rip -= Self::INSTRUCTION_BYTES;
+        (self.0.rax, self.0.rdi, self.0.rsi) = (number.cast_unsigned(), first, second);
+        self
+    }
+
+    /// A few waits fail with `EINTR` even if no handler runs. Returns the registers with which such a wait goes on instead.
+    ///
+    /// It would begin with its whole timeout again, so a wait that serves as a timer is left to fail.
+    pub(crate) fn with_wait_resumed(mut self) -> Option<Self> {
+        let user_regs_struct { rax, orig_rax, rdx, r10, .. } = self.0;
+        let is_no_timer = match orig_rax.cast_signed() {
+            libc::SYS_epoll_wait | libc::SYS_epoll_pwait => (r10 as i32) < 0,
+            libc::SYS_epoll_pwait2 | libc::SYS_semtimedop => r10 == 0,
+            libc::SYS_rt_sigtimedwait => rdx == 0,
+            // These fail so on a socket with a timeout.
+            libc::SYS_read
+            | libc::SYS_readv
+            | libc::SYS_recvfrom
+            | libc::SYS_recvmsg
+            | libc::SYS_accept
+            | libc::SYS_accept4
+            | libc::SYS_write
+            | libc::SYS_writev
+            | libc::SYS_sendto
+            | libc::SYS_sendmsg
+            | libc::SYS_semop => true,
+            _ => false,
+        };
+        self.0.rax = (-i64::from(ERESTARTNOHAND)).cast_unsigned();
+        (rax.cast_signed() == -i64::from(libc::EINTR) && is_no_timer).then_some(self)
+    }
+}
+
+#[cfg(target_arch = "aarch64")]
+impl Registers {
+    const INSTRUCTION_BYTES: u64 = 4;
+
+    /// At a signal: the call that it may have interrupted. The kernel has already moved the thread back to the call's instruction, so
+    /// nothing tells that from code which still has the number of an earlier call in its register.
+    pub(crate) const fn interrupted_call(&self) -> Option<c_long> {
+        Some(self.0.regs[8] as i32 as c_long)
+    }
+
+    /// Where the thread is, or where its interrupted call began.
+    pub(crate) const fn location(&self) -> u64 {
+        self.0.pc
+    }
+
+    /// At the end of a call: makes the same instruction run again, as another call.
+    pub(crate) const fn with_call(mut self, number: c_long, [first, second]: [u64; 2]) -> Self {
+        self.0.pc -= Self::INSTRUCTION_BYTES;
+        (self.0.regs[8], self.0.regs[0], self.0.regs[1]) = (number.cast_unsigned(), first, second);
+        self
+    }
+
+    /// The result has overwritten the call's first argument, so a wait that has failed with `EINTR` cannot go on.
+    pub(crate) const fn with_wait_resumed(self) -> Option<Self> {
+        None
+    }
+}
+
+impl std::fmt::Debug for Registers {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Registers").field("location", &self.location()).finish_non_exhaustive()
+    }
+}
