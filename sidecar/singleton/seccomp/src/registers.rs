@@ -2,6 +2,8 @@
 
 use libc::{c_long, user_regs_struct};
 
+use crate::thread::Thread;
+
 /// What the kernel's calls return after a signal. They are then made again: under `SA_RESTART`, always, or if no handler runs.
 pub(crate) const ERESTARTSYS: i32 = 512;
 pub(crate) const ERESTARTNOINTR: i32 = 513;
@@ -26,6 +28,13 @@ impl Registers {
     /// At a signal: the call that it has interrupted, and that would fail unless the handler has `SA_RESTART`.
     pub(crate) fn interrupted_call(&self) -> Option<c_long> {
         (self.0.rax.cast_signed() == -i64::from(ERESTARTSYS)).then_some(self.0.orig_rax.cast_signed())
+    }
+
+    /// Whether the thread begins a call as soon as it goes on without a handler. The registers always tell.
+    pub(crate) fn is_before_call(&self, _: Thread) -> Option<bool> {
+        let is_restarted =
+            [ERESTARTSYS, ERESTARTNOINTR].map(|it| -i64::from(it)).contains(&self.0.rax.cast_signed());
+        Some(is_restarted && self.0.orig_rax.cast_signed() >= 0)
     }
 
     /// Where the thread is, or where its call began.
@@ -76,6 +85,12 @@ impl Registers {
     /// nothing tells that from code which still has the number of an earlier call in its register.
     pub(crate) const fn interrupted_call(&self) -> Option<c_long> {
         Some(self.0.regs[8] as i32 as c_long)
+    }
+
+    /// Whether the thread begins a call as soon as it goes on without a handler. Returns `None` if its memory cannot be read.
+    pub(crate) fn is_before_call(&self, thread: Thread) -> Option<bool> {
+        const SVC: u32 = 0xd400_0001;
+        Some(*thread.read_words(self.0.pc, 1).ok()?.first()? as u32 == SVC)
     }
 
     /// Where the thread is, or where its interrupted call began.

@@ -18,6 +18,8 @@ use crate::tracee::{Stop, Tracee};
 
 /// How often it is checked whether a repeated call sleeps.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// A thread that is found at one place this often, at doubling intervals, is in a loop. That takes a second.
+const MAX_LOOKS: u8 = 10;
 
 /// The traced threads that are not simply running.
 #[derive(Debug, Default)]
@@ -51,6 +53,9 @@ struct Repetition {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
+    /// It may not be in a call at all, so it is interrupted to see whether it has moved. It has not, this many times.
+    Unsure(u8),
+    /// Its next instruction is the call. An interrupt would only keep it from getting there.
     Before,
     Within,
     /// It was found asleep beyond the filter, and has been interrupted.
@@ -170,14 +175,15 @@ impl Steps {
         for (tracee, step) in &mut self.0 {
             let Step::Repeating(repetition) = step else { continue };
             next = Some(CHECK_INTERVAL);
-            if repetition.checked_at.elapsed() < CHECK_INTERVAL {
+            let looks = if let Stage::Unsure(looks) = repetition.stage { looks } else { 0 };
+            if repetition.checked_at.elapsed() < CHECK_INTERVAL * (1 << looks) {
                 continue;
             }
             repetition.checked_at = Instant::now();
             if repetition.stage == Stage::Within && sleeps_beyond_filter(Thread(tracee.0), &is_filter_idle) {
                 repetition.stage = Stage::Asleep;
             }
-            if repetition.stage != Stage::Within {
+            if matches!(repetition.stage, Stage::Unsure(_) | Stage::Asleep) {
                 tracee.interrupt();
             }
         }
@@ -187,7 +193,7 @@ impl Steps {
 
 impl Repetition {
     fn after(self, tracee: Tracee, stop: Stop) -> Option<Step> {
-        let at = |stage: Stage| Some(Step::Repeating(Self { stage, ..self }));
+        let at = |stage: Stage| Some(Step::Repeating(Self { stage, checked_at: Instant::now(), ..self }));
         let has_moved = || tracee.registers().is_ok_and(|registers| registers.location() != self.location);
         let next = match stop {
             Stop::Entry(number) if is_reported(number) => return at(Stage::Within),
@@ -200,9 +206,12 @@ impl Repetition {
                 tracee.set_registers(registers.with_call(libc::SYS_prctl, [libc::PR_SET_DUMPABLE as u64, 1]));
                 return Some(Step::BecomingDumpable(self.mask, Box::new(registers)));
             }
-            // On arm64, the thread may not have been in a call at all.
-            Stop::Interrupted if has_moved() => Some(Step::Repeated),
-            Stop::Interrupted | Stop::Group | Stop::Signal(libc::SIGSTOP) => return at(self.stage),
+            Stop::Interrupted => match self.stage {
+                Stage::Unsure(looks) if looks + 1 == MAX_LOOKS || has_moved() => Some(Step::Repeated),
+                Stage::Unsure(looks) => return at(Stage::Unsure(looks + 1)),
+                Stage::Before | Stage::Within | Stage::Asleep => return at(self.stage),
+            },
+            Stop::Group | Stop::Signal(libc::SIGSTOP) => return at(self.stage),
             Stop::Exit(_) => Some(Step::Repeated),
             Stop::Entry(_) | Stop::Signal(_) | Stop::Executed | Stop::Other => None,
         };
@@ -213,11 +222,16 @@ impl Repetition {
 
 /// Blocks the thread's signals, so that no handler runs and the kernel makes its call again.
 fn repeat(tracee: Tracee) -> Option<Step> {
-    let (mask, location) = (tracee.mask().ok()?, tracee.registers().ok()?.location());
+    let (mask, registers) = (tracee.mask().ok()?, tracee.registers().ok()?);
+    let stage = match registers.is_before_call(Thread(tracee.0)) {
+        Some(true) => Stage::Before,
+        Some(false) => return None,
+        None => Stage::Unsure(0),
+    };
     // The kernel kills a thread that raises one of these while it is blocked.
     let deferred = SYNCHRONOUS_SIGNALS.into_iter().fold(u64::MAX, |all, signal| all & !(1 << (signal - 1)));
     tracee.set_mask(mask | deferred);
-    let (checked_at, stage) = (Instant::now(), Stage::Before);
+    let (checked_at, location) = (Instant::now(), registers.location());
     Some(Step::Repeating(Repetition { mask, location, checked_at, stage, makes_dumpable: false }))
 }
 
@@ -235,7 +249,12 @@ fn is_reported(number: libc::c_long) -> bool {
 /// do, because its signals could otherwise stay blocked for ever.
 fn sleeps_beyond_filter(thread: Thread, is_filter_idle: impl Fn() -> bool) -> bool {
     match thread.rest() {
-        Ok(Some(rest)) => is_filter_idle() && thread.rest().is_ok_and(|after| after == Some(rest)),
+        Ok(Some(rest)) => {
+            // A thread also rests at a stop that has not been handled yet, and on a lock before its call is queued in the filter.
+            thread.state().is_ok_and(|state| state == b'S')
+                && is_filter_idle()
+                && thread.rest().is_ok_and(|after| after == Some(rest))
+        }
         Ok(None) => false,
         Err(_) => is_filter_idle(),
     }
