@@ -162,7 +162,8 @@ def test_signals_fail_a_call_with_the_planted_bug_no_restart(site, monkeypatch):
     monkeypatch.setattr(singleton_files, "OUTRIGGER", Path(run(["bash", "tests/build.sh", "--quiet"], env={"PROFILE": "dev"}), "outrigger"))
     monkeypatch.setenv("OUTRIGGER_TEST_MUTANT", "no-restart")
     process, _ = count_signals(site, "c", is_wrapped=True)
-    assert process.child.returncode != 0 and "Interrupted system call" in process.log(), process.log()[-3000:]
+    # A signal can fail the write of the error message too.
+    assert process.child.returncode == 1 and "count_signals: " in process.log(), process.log()[-3000:]
 
 
 BUSY_MAPPING = """

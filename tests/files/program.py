@@ -16,6 +16,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+import tempfile
 import time
 
 DATABASES = ["a.db", "sub/b.sqlite", "c"]
@@ -212,12 +213,15 @@ class Program:
     def copy(self, path, connection, rng):
         """Closes the database, and returns a changed copy of it outside the directory."""
         copy = os.path.join("..", f"copy-{os.getpid()}")
-        connection.execute("VACUUM INTO ?", (copy,))
-        self.close(path)
-        with contextlib.closing(connect(copy)) as other:
-            other.execute(f"PRAGMA journal_mode={rng.choice(['WAL', 'DELETE'])}")
-            self.write(path, other, rng)
-            self.digests[path] = digest_of_database(other)
+        # On a disk, each of these writes would wait for the busy databases' changes.
+        with tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
+            connection.execute("VACUUM INTO ?", (draft := os.path.join(memory, "copy"),))
+            self.close(path)
+            with contextlib.closing(connect(draft)) as other:
+                other.execute(f"PRAGMA journal_mode={rng.choice(['WAL', 'DELETE'])}")
+                self.write(path, other, rng)
+                self.digests[path] = digest_of_database(other)
+            shutil.copyfile(draft, copy)
         return copy
 
     def replace(self, path, connection, rng):

@@ -1512,6 +1512,10 @@ spec:
                         - SeedOnly
                         nullable: true
                         type: string
+                      keepDumpable:
+                        description: Makes a process dumpable again after it has changed its user without an `exec`, as the workers of Apache, nginx, PHP-FPM and `gunicorn --user` do. Otherwise Linux hides its open files from the wrapper, which is safe but slow. With this field such a worker is as fast as any other process, but other processes of its user in the container can read its memory, which may hold secrets from when it was root. It cannot be combined with `gateOnly`.
+                        nullable: true
+                        type: boolean
                       volume:
                         description: The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
                         maxLength: 63
@@ -2748,12 +2752,74 @@ spec:
                         description: The number of files, directories and links.
                         format: int64
                         type: integer
+                      latency:
+                        description: How long the program's output has waited for the files in about the last minute. Absent if there was no output. Small changes are shown only together with a change of the other figures.
+                        nullable: true
+                        properties:
+                          meanMicroseconds:
+                            description: The mean wait of the output that has waited.
+                            format: int64
+                            type: integer
+                          p99Microseconds:
+                            description: 99 % of all output has waited at most this long. It is the bound of a histogram's bucket, and absent beyond 30 seconds.
+                            format: int64
+                            nullable: true
+                            type: integer
+                          waitedPercent:
+                            description: The share of the output that has waited at all, rounded up.
+                            format: int32
+                            type: integer
+                        required:
+                        - meanMicroseconds
+                        - waitedPercent
+                        type: object
+                      limitations:
+                        description: What the nodes of the pods lack, with the effect and the remedy. None of it costs data, or makes the cluster `Degraded`.
+                        items:
+                          description: What the wrappers of one or more pods report alike.
+                          properties:
+                            message:
+                              description: What they report.
+                              type: string
+                            pods:
+                              description: The names of the pods.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - message
+                          - pods
+                          type: object
+                        type: array
                       revision:
                         description: The revision at which the last change was stored.
                         format: int64
                         type: integer
                       storedAt:
                         description: When that was.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      unfit:
+                        description: The pods that stay out of the election because they could not serve the files, with the reason and the remedy. The cluster is `Degraded`.
+                        items:
+                          description: What the wrappers of one or more pods report alike.
+                          properties:
+                            message:
+                              description: What they report.
+                              type: string
+                            pods:
+                              description: The names of the pods.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - message
+                          - pods
+                          type: object
+                        type: array
+                      updatedAt:
+                        description: When the operator last changed these figures.
                         format: date-time
                         nullable: true
                         type: string

@@ -15,7 +15,7 @@ const NOT_ISOLATED: [&str; 3] = [
     "tests/cluster/load-image",
 ];
 /// Without these arguments, the scripts end before they start a program.
-const ARGUMENTS: [(&str, &str); 12] = [
+const ARGUMENTS: [(&str, &str); 13] = [
     ("tests/arm64/binfmt.sh", "qemu true"),
     (".ci/stages", "images"),
     ("tests/clients/build.sh", "go"),
@@ -28,6 +28,7 @@ const ARGUMENTS: [(&str, &str); 12] = [
     ("tests/releases/build.sh", "0000000"),
     ("tests/sim.sh", "run"),
     ("tests/vm/boot.sh", "image arguments"),
+    ("tests/vm/filter.sh", "amd64"),
 ];
 
 /// A sandbox in which `deps.sh` acts as root, so that it calls the stub of apt-get and succeeds.

@@ -33,6 +33,9 @@ use crate::scope::Scope;
 use crate::sockets::{Connection, Sockets};
 use crate::watcher::{Named, Watcher};
 
+/// How long the thread that renews the lease waits for the lock.
+const LOCK_PATIENCE: Duration = Duration::from_millis(50);
+
 /// Hears whether the changes before it were stored.
 pub type Waiter = Box<dyn FnOnce(bool) + Send>;
 
@@ -166,9 +169,12 @@ impl Monitor {
     }
 
     /// No output leaves after this time since boot, unless a later call extends it.
+    ///
+    /// The caller also renews the lease, and repeats this often. So it gives up if a slow disk keeps the lock, which stops all output too.
     pub fn lead_until(&self, deadline: Duration) {
-        let released = self.lock().ledger.lead_until(deadline, lease_clock());
-        self.release(released);
+        let state = self.state.try_lock_for(LOCK_PATIENCE);
+        let released = state.map(|mut state| state.ledger.lead_until(deadline, lease_clock()));
+        self.release(released.unwrap_or_default());
     }
 
     /// Whether its run is [over](Self::end).
@@ -218,7 +224,10 @@ impl Monitor {
     /// For how long the oldest output has waited, in a call or in the gate.
     #[must_use]
     pub fn oldest_output(&self) -> Duration {
-        self.lock().ledger.waiting().next().map(|(since, _)| since.elapsed()).unwrap_or_default()
+        let state = self.state.try_lock_for(LOCK_PATIENCE);
+        state
+            .map_or(Some(LOCK_PATIENCE), |it| Some(it.ledger.waiting().next()?.0.elapsed()))
+            .unwrap_or_default()
     }
 
     /// Takes note of a connection from the gate's address to the program's.

@@ -24,7 +24,7 @@ pub(crate) struct Program {
 #[derive(Debug)]
 pub(crate) struct Pause {
     program: Program,
-    /// Where tracing is forbidden, these have got SIGSTOP. Their parents can see that.
+    /// These could not be traced, and have got SIGSTOP. Their parents can see that.
     stopped: Vec<Pid>,
 }
 
@@ -67,9 +67,12 @@ impl Pause {
     pub(crate) fn renew(&mut self) {
         for source in &self.program.sources {
             for process in (self.program.descendants)(source.helper).into_iter().flatten() {
-                if self.program.may_trace {
+                // Without the filter, a process is not seized before it becomes non-dumpable, and afterwards it cannot be.
+                let thread = Thread(process);
+                let is_beyond_reach = || matches!(thread.is_traced(), Ok(false)) && thread.is_denied();
+                if self.program.may_trace && !is_beyond_reach() {
                     source.pause(process);
-                } else if !matches!(Thread(process).state(), Ok(b'T' | b't')) {
+                } else if !matches!(thread.state(), Ok(b'T' | b't')) {
                     // One that somebody else has stopped must stay so.
                     let pid = Pid::from_raw(process.cast_signed());
                     self.stopped.extend(pid.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()));

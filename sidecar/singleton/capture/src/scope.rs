@@ -66,6 +66,12 @@ impl Scope {
 
     /// The same for any absolute path. If it ends in a symbolic link, both the link and its target count.
     pub(crate) fn leads_to_lasting(&self, path: &Path) -> io::Result<bool> {
+        // The other disk is not asked if that can be avoided, because it may hang.
+        let is_on_other_volume =
+            |(point, _): &(PathBuf, bool)| path.starts_with(point) && !self.root.starts_with(point);
+        if self.is_lasting(path) && self.mounts.iter().any(is_on_other_volume) {
+            return Ok(true);
+        }
         let resolve = |path: &Path| as_owner_of(path, || path.canonicalize());
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Ok(self.is_lasting(&resolve(path)?));

@@ -120,7 +120,7 @@ pub fn can_identify_sockets() -> [bool; 2] {
     };
     let unix = || {
         let (one, _other) = UnixStream::pair()?;
-        io::Result::Ok(diagnostics.unix_peer(rustix::fs::fstat(one)?.st_ino).is_some())
+        io::Result::Ok(diagnostics.unix_peer(rustix::fs::fstat(&one)?.st_ino).is_some())
     };
     [tcp(), unix()].map(|found| found.unwrap_or(false))
 }

@@ -106,9 +106,16 @@ impl Watcher {
         }
     }
 
-    pub(crate) fn has_more_than_opens(&mut self) -> bool {
+    /// In a blind run, the names whose file a writer may have closed since the changes were last taken. `None` stands for any.
+    pub(crate) fn closed_since_round(&mut self) -> Option<Vec<(WatchId, Vec<u8>)>> {
+        if !self.is_blind {
+            return Some(Vec::new());
+        }
         self.drain();
-        self.changes.has_more_than_opens()
+        // After a rename, the close has another name than the round knew.
+        let closed =
+            self.changes.names.iter().filter(|(_, changes)| changes.was_closed || changes.is_relinked);
+        (!self.changes.has_overflowed).then(|| closed.map(|(name, _)| name.clone()).collect())
     }
 
     pub(crate) fn unwatch_directory(&mut self, watch: WatchId) {

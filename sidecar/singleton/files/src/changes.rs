@@ -185,13 +185,11 @@ impl Changes {
     /// Whether nothing has happened.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.opened.is_empty() && !self.has_more_than_opens()
-    }
-
-    /// Whether anything has happened that changes a file by itself.
-    #[must_use]
-    pub fn has_more_than_opens(&self) -> bool {
-        !self.names.is_empty() || !self.inodes.is_empty() || self.has_overflowed || self.is_incomplete
+        self.names.is_empty()
+            && self.inodes.is_empty()
+            && self.opened.is_empty()
+            && !self.has_overflowed
+            && !self.is_incomplete
     }
 
     /// Somebody has opened this name.

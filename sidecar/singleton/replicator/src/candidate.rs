@@ -10,9 +10,9 @@ use outrigger_settings::files::Ignore;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::directory_thread::Run;
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
+use crate::run::Run;
 use crate::status::Status;
 use crate::store::Store;
 

@@ -6,11 +6,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_capture::{DirectoryError, Monitor};
-use outrigger_files::Fence;
+use outrigger_capture::DirectoryError;
 use outrigger_mirror::Mirror;
 use outrigger_seccomp::Thread;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::candidate::Files;
@@ -18,24 +17,13 @@ use crate::error::{Failure, FailureKind, FilesError};
 use crate::keyspace::Keyspace;
 use crate::node::limitations;
 use crate::replicate::Replicator;
-use crate::session::Stage;
+use crate::run::{Run, Stage};
 use crate::standby::Standby;
 
 /// How often a standby reads the head.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long the first attempt waits for a member that has started together with the wrapper.
 const MEMBER_START: Duration = Duration::from_secs(5);
-
-/// The thread's side of a [`Session`](crate::Session). Dropping it tells the session that nothing touches the directory for it.
-#[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) fence: Fence,
-    pub(crate) monitor: Arc<Monitor>,
-    pub(crate) stage: watch::Sender<Stage>,
-    /// No change is stored before this.
-    pub(crate) program_starts: oneshot::Receiver<()>,
-    pub(crate) aborted: oneshot::Receiver<()>,
-}
 
 impl<K: Keyspace> Files<K> {
     /// Starts the thread. The result resolves once the directory has the stored files, or cannot get them now. Until then, this candidate

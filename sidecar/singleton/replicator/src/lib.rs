@@ -18,6 +18,7 @@ mod owner;
 mod prepare;
 mod quota;
 mod replicate;
+mod run;
 mod session;
 mod standby;
 mod status;
@@ -32,7 +33,8 @@ pub use error::{Failure, FailureKind, FilesError};
 pub use import::import;
 pub use keyspace::Keyspace;
 pub use members::{MAX_RESPONSE_BYTES, Members};
-pub use session::{Session, Stage, Stored};
+pub use run::Stage;
+pub use session::{Session, Stored};
 pub use status::Status;
 pub use store::{OnFailure, Store, compare, give_up_after, put};
 

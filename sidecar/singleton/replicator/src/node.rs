@@ -52,6 +52,10 @@ pub(crate) fn limitations(observation: Observation, directory: &Directory) -> Ve
 }
 
 impl<K: Keyspace> Files<K> {
+    pub(crate) fn check_disk(&self) {
+        self.status.note_disk(self.directory.check_disk().err().map(|error| error.to_string()));
+    }
+
     /// Passes on why this candidate is unfit, or that it is not, several times a second. It must not run on the directory's thread.
     pub async fn follow_fitness(&self, mut publish: impl FnMut(Option<String>)) -> std::convert::Infallible {
         let (mut store, mut stillness) = (self.store.clone(), Stillness::default());

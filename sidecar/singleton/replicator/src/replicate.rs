@@ -155,6 +155,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
                 Err(error) => return Err(error),
             }
             sleep(pause).await;
+            self.files.check_disk();
             // An import must be able to replace files that cannot be stored, and a raised quota must be noticed.
             self.check_fence().await?;
         };
@@ -219,7 +220,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     async fn check(&mut self) -> Result<(), FilesError> {
         drop(self.files.directory.repair_marks());
         let (tree, status) = (&self.capture.tree, &self.files.status);
-        status.note_disk(self.files.directory.check_disk().err().map(|error| error.to_string()));
+        self.files.check_disk();
         status.set_findings(
             &self.capture.findings(NAMED_FILES),
             tree.needed_bytes(),

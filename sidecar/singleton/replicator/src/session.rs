@@ -1,4 +1,4 @@
-//! The wrapper's handle on the files during one run. The [directory's thread](crate::directory_thread) does the work.
+//! The wrapper's handle on the files during one run. The directory's thread does the work.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,26 +13,13 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::candidate::Files;
-use crate::directory_thread::Run;
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
+use crate::run::{Run, Stage};
 use crate::status::Status;
 
 /// How often the end of a run checks whether it waits in vain.
 const STUCK_CHECK: Duration = Duration::from_millis(100);
-
-/// How far a session is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// The program must not start yet.
-    Preparing,
-    /// The directory has the stored files.
-    Serving,
-    /// Another candidate or an import has the files, or must have them. No output passes.
-    Superseded,
-    /// This host cannot serve the files, for a reason that is in the log. No output passes.
-    Failed,
-}
 
 /// The files during one run.
 #[derive(Debug)]

@@ -39,7 +39,7 @@ impl<'a, K: Keyspace> Standby<'a, K> {
     /// Brings the directory up to date, and finds out whether this node could serve it.
     pub(crate) async fn attempt(&mut self, mirror: &mut Option<Mirror>) -> Result<(), FilesError> {
         let (status, is_due) = (&self.files.status, Instant::now() >= self.retry_at);
-        status.note_disk(self.files.directory.check_disk().err().map(|error| error.to_string()));
+        self.files.check_disk();
         let updated = self.update(mirror).await;
         match &updated {
             Err(error @ (FilesError::Directory(_) | FilesError::Capture(_) | FilesError::System(_))) => {

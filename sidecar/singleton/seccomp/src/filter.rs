@@ -9,7 +9,6 @@ use std::os::fd::{FromRawFd as _, OwnedFd};
 use libc::{c_long, c_ulong, seccomp_data, sock_filter, sock_fprog};
 
 use crate::call::{Call, LAST_KNOWN, Reported};
-use crate::handover::Observation;
 use crate::mutant::is_planted;
 
 /// `AUDIT_ARCH_AARCH64` or `AUDIT_ARCH_X86_64`.
@@ -33,6 +32,19 @@ pub(crate) const SYNCHRONOUS_SIGNALS: [i32; 8] = [
 
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
 const REPORT: u32 = libc::SECCOMP_RET_USER_NOTIF;
+
+/// How a program is observed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Observation {
+    /// It runs under the filter.
+    pub is_filtered: bool,
+    /// The filter also reports changes of names, because they could be made on another disk than the directory's.
+    pub reports_names: bool,
+    /// The node lets a process trace its descendants.
+    pub may_trace: bool,
+    /// A process that becomes non-dumpable is made dumpable again.
+    pub keeps_dumpable: bool,
+}
 
 /// A filter that is in effect.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use rustix::net::{
     SendFlags,
 };
 
-use crate::filter::install;
+use crate::filter::{Observation, install};
 use crate::listener::Listener;
 
 /// The program cannot run under the filter.
@@ -25,19 +25,6 @@ use crate::listener::Listener;
      listeners and Linux 5.8 or later, or set singleton.files.gateOnly (--gate-only) if only the gate's responses must wait"
 )]
 pub struct FilterError(pub(crate) io::Error);
-
-/// How a program is observed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Observation {
-    /// It runs under the filter.
-    pub is_filtered: bool,
-    /// The filter also reports changes of names, because they could be made on another disk than the directory's.
-    pub reports_names: bool,
-    /// The node lets a process trace its descendants.
-    pub may_trace: bool,
-    /// A process that becomes non-dumpable is made dumpable again.
-    pub keeps_dumpable: bool,
-}
 
 /// Filters the calling thread, which is about to execute the program. `name` is the [one that its parent has](crate::Tracer::filter).
 ///

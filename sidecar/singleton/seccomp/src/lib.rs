@@ -26,7 +26,8 @@ mod tracee;
 mod tracer;
 
 pub use call::{Call, Length, PathAt, Position};
-pub use handover::{FilterError, Handover, Observation, enter_filter};
+pub use filter::Observation;
+pub use handover::{FilterError, Handover, enter_filter};
 pub use lease::has_writer;
 pub use listener::Response;
 pub use mutant::{is_planted, observation};

@@ -6,8 +6,8 @@ use std::sync::mpsc;
 
 use rustix::event::{PollFd, PollFlags, poll};
 
-use crate::filter::install;
-use crate::handover::{FilterError, Observation};
+use crate::filter::{Observation, install};
+use crate::handover::FilterError;
 use crate::listener::{Listener, Response};
 use crate::tracee::Tracee;
 

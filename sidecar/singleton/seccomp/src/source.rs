@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use crate::call::{Call, Reported};
-use crate::handover::{Handover, Observation, receive_listener};
+use crate::filter::Observation;
+use crate::handover::{Handover, receive_listener};
 use crate::listener::{Listener, Response};
 use crate::thread::Thread;
 use crate::tracer::Request;

@@ -145,7 +145,13 @@ impl Thread {
     /// Whether its descriptors and mappings can be read.
     #[must_use]
     pub fn is_examinable(self) -> bool {
-        self.as_owner(|| fs::read_link(format!("/proc/{}/exe", self.0))).is_ok()
+        self.executable().is_ok()
+    }
+
+    /// Whether it is proved that they cannot, as for a non-dumpable process. It cannot be seized either then.
+    #[must_use]
+    pub fn is_denied(self) -> bool {
+        self.executable().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
     }
 
     /// All threads of its process. There are none if it is gone.
@@ -215,6 +221,10 @@ impl Thread {
             }
         }
         Ok(bytes)
+    }
+
+    fn executable(self) -> io::Result<PathBuf> {
+        self.as_owner(|| fs::read_link(format!("/proc/{}/exe", self.0)))
     }
 
     fn status(self) -> io::Result<Vec<u8>> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use outrigger_files::{Doubt, Evidence, Inode};
+use outrigger_files::{Doubt, Evidence, Inode, WatchId};
 use outrigger_seccomp::{has_writer, is_planted};
 use outrigger_settings::files::Cause;
 
@@ -57,8 +57,10 @@ impl Capture {
             has_changed |= self.examine(file, Doubt::All(cause))?;
         }
         // A file that was found without a writer may have had one since this round began. Its close has been queued then.
-        let mut state = self.monitor.lock();
-        Ok(has_changed || (state.watcher.is_blind() && state.watcher.has_more_than_opens()))
+        let may_be_stored =
+            |(watch, name): &(WatchId, Vec<u8>)| self.namespace.file_named(*watch, name.clone()).is_some();
+        let closed = self.monitor.lock().watcher.closed_since_round();
+        Ok(has_changed || closed.is_none_or(|closed| closed.iter().any(may_be_stored)))
     }
 
     /// In a blind run, this follows each time that this process opens a stored file. Its own event cannot be told from another one's, so

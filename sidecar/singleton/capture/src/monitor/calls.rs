@@ -3,15 +3,18 @@
 //! Every call is received at once, also during a cut, because a signal can interrupt a call only until then.
 
 use std::fs::Metadata;
+use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::time::{Duration, Instant};
 
 use nix::libc::{ECONNRESET, EIO, O_ACCMODE, O_RDONLY};
 use outrigger_seccomp::{Call, Notification, PathAt, Response, Thread, is_planted};
+use rustix::fs::OFlags;
 
 use super::{Mode, Monitor, State};
-use crate::contents::inode_of;
+use crate::contents::{inode_of, open};
 use crate::sqlite;
+use crate::watcher::{Watcher, own_path};
 
 /// A smaller file is compared in full, which costs less than its watches.
 const COUNTED_BYTES: u64 = 32 << 10;
@@ -92,13 +95,12 @@ impl Monitor {
             Call::Write { .. } | Call::Map { .. } if is_planted("unknown-is-unchanged") => CONTINUE,
             // It may be a send. If it is a write, that counts as one from outside the filter.
             Call::Write { .. } | Call::Truncate { .. } => {
-                unseen.opaque = Some(thread).filter(|thread| !thread.is_examinable()).or(unseen.opaque);
                 unseen.note_unknown_write(thread, watcher);
                 Verdict::AfterStore(Response::Continue, EIO)
             }
             Call::Map { is_writable: true, .. } => {
                 watcher.become_blind();
-                CONTINUE
+                self.judge_mapping(state, true)
             }
             Call::Map { is_writable: false, .. } => {
                 unseen.may_unprotect = true;
@@ -106,14 +108,15 @@ impl Monitor {
             }
             Call::Unprotect { address, length } => {
                 let addresses = address..address.saturating_add(length);
-                if unseen.note_unprotect(thread, addresses, &self.scope, watcher).is_err() {
+                let is_lasting = unseen.note_unprotect(thread, addresses, &self.scope, watcher);
+                if is_lasting.is_err() {
                     watcher.become_blind();
                 }
-                CONTINUE
+                self.judge_mapping(state, is_lasting.unwrap_or(true))
             }
             Call::Sync { .. } | Call::SyncAll => self.judge_sync(state, Response::Continue),
-            Call::Link([_, name]) => {
-                if !self.scope.has_all_links() {
+            Call::Link([source, name]) => {
+                if !self.scope.has_all_links() && self.watch_source(thread, source, watcher).is_err() {
                     unseen.note_link(thread);
                 }
                 self.judge_names(state, thread, [Some(name), None])
@@ -170,7 +173,9 @@ impl Monitor {
                     let is_lasting =
                         target.nlink() > 0 && !path.is_ok_and(|path| !self.scope.is_lasting(&path));
                     state.unseen.note_mapping(inode_of(target), is_lasting, &mut state.watcher);
-                } else if !thread.position(fd).is_ok_and(|(_, flags)| flags & O_ACCMODE == O_RDONLY) {
+                    return self.judge_mapping(state, is_lasting);
+                }
+                if !thread.position(fd).is_ok_and(|(_, flags)| flags & O_ACCMODE == O_RDONLY) {
                     state.unseen.may_unprotect = true;
                 }
                 CONTINUE
@@ -214,6 +219,28 @@ impl Monitor {
             || state.unseen.has_lasting_mapping()
             || (self.scope.has_lasting && state.watcher.is_blind());
         if could_miss { Verdict::AfterStore(response, EIO) } else { Verdict::Respond(response) }
+    }
+
+    /// The stores to a mapping cannot wait. So if they may outlast the directory, the call waits that makes them possible.
+    fn judge_mapping(&self, state: &mut State, may_last: bool) -> Verdict {
+        if may_last && self.may_wait_outside(state) {
+            Verdict::AfterStore(Response::Continue, EIO)
+        } else {
+            CONTINUE
+        }
+    }
+
+    /// Only the file's own watch tells of a new hard link, and of what is then done through it.
+    fn watch_source(&self, thread: Thread, source: PathAt, watcher: &mut Watcher) -> io::Result<()> {
+        let path = thread.path_at(source)?;
+        match open(&path, OFlags::PATH)? {
+            Some((handle, file))
+                if file.is_file() && self.scope.contains(&own_path(&handle).read_link()?) =>
+            {
+                watcher.watch_unnamed(inode_of(&file), &handle)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// A change on a disk that outlasts the directory is output.

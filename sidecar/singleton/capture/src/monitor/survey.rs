@@ -10,8 +10,9 @@ use std::time::Duration;
 use outrigger_files::Inode;
 use outrigger_seccomp::Thread;
 
+use super::unseen::Survey;
 use super::{Monitor, State};
-use crate::holders::{Mapping, mappings_in, other_processes};
+use crate::holders::{mappings_in, other_processes};
 use crate::program::Program;
 use crate::sockets::Diagnostics;
 use crate::sqlite;
@@ -91,22 +92,22 @@ pub(super) fn repeat(monitor: &Weak<Monitor>) {
 
 fn survey_mappings(monitor: &Monitor, program: &Program) {
     let listed = program.processes();
-    let mut is_complete = listed.is_ok();
+    let mut survey = Survey { is_complete: listed.is_ok(), ..Survey::default() };
     let own: HashSet<u32> = listed.into_iter().flatten().collect();
-    let mut found = HashSet::new();
     for process in own.iter().copied().chain(other_processes().filter(|other| !own.contains(other))) {
-        let is_own = own.contains(&process);
-        // Another process's files elsewhere are left alone, because their file system may hang.
-        let counts = |it: &&Mapping| it.is_writable && (is_own || monitor.scope.contains(&it.path));
-        match mappings_in(process) {
-            Ok(all) => {
-                found.extend(all.iter().flat_map(|(_, all)| all).filter(counts).flat_map(Mapping::inodes))
+        let (is_own, found) = (own.contains(&process), mappings_in(process));
+        survey.is_complete &= found.is_ok() || !is_own;
+        for mapping in found.into_iter().flatten().flat_map(|(_, all)| all) {
+            // Another process's files elsewhere are left alone, because their file system may hang.
+            if mapping.is_writable && (is_own || monitor.scope.contains(&mapping.path)) {
+                survey.writable.extend(mapping.inodes());
+            } else if is_own {
+                survey.read_only.extend(mapping.inodes().iter().map(|inode| inode.number));
             }
-            Err(_) => is_complete &= !is_own,
         }
     }
     let State { unseen, watcher, .. } = &mut *monitor.lock();
-    unseen.note_survey(&found, is_complete, watcher);
+    unseen.note_survey(&survey, watcher);
 }
 
 fn survey_databases(monitor: &Monitor) {

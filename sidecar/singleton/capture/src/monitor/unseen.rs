@@ -23,12 +23,22 @@ pub(crate) struct Unseen {
     mapped: HashMap<Inode, Mapped>,
     /// A read-only mapping has been made from a descriptor that may be writable, so `mprotect` could make it writable.
     pub(super) may_unprotect: bool,
-    /// A hard link has been made since all files were last listed.
+    /// A hard link has been made to an unknown file since all files were last listed.
     has_new_links: bool,
     /// The threads that may still be making one.
     linking: HashSet<Thread>,
     /// The last thread whose descriptors could not be examined.
     pub(crate) opaque: Option<Thread>,
+}
+
+/// The shared mappings that one survey has found.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) writable: HashSet<Inode>,
+    /// Their inode numbers.
+    pub(super) read_only: HashSet<u64>,
+    /// It has read every process of the program. If not, it proves nothing about what it has not found.
+    pub(super) is_complete: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,51 +65,60 @@ impl Unseen {
         *mapped = Mapped { misses: 0, is_lasting: mapped.is_lasting || is_lasting };
     }
 
-    /// A thread is about to make this memory writable.
+    /// A thread is about to make this memory writable. Returns whether a part of it is on a disk that outlasts the directory.
     pub(super) fn note_unprotect(
         &mut self,
         thread: Thread,
         addresses: Range<u64>,
         scope: &Scope,
         watcher: &mut Watcher,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         if !self.may_unprotect || is_planted("unprotect-ignored") {
-            return Ok(());
+            return Ok(false);
         }
         let overlaps =
             |it: &&Mapping| it.addresses.start < addresses.end && addresses.start < it.addresses.end;
+        let mut has_lasting = false;
         for mapping in mappings_of(thread)?.iter().flatten().filter(overlaps) {
             let is_lasting = scope.is_lasting(&mapping.path) && mapping.path.exists();
             mapping.inodes().into_iter().for_each(|inode| self.note_mapping(inode, is_lasting, watcher));
+            has_lasting |= is_lasting;
         }
-        Ok(())
+        Ok(has_lasting)
     }
 
-    /// Takes the writable mappings that a survey has found. Unless it `is_complete`, it proves nothing about the others.
-    pub(super) fn note_survey(&mut self, found: &HashSet<Inode>, is_complete: bool, watcher: &mut Watcher) {
+    pub(super) fn note_survey(&mut self, survey: &Survey, watcher: &mut Watcher) {
         // The device in `maps` need not be the file's, and a removed path cannot be looked up.
-        let numbers: HashSet<u64> = found.iter().map(|inode| inode.number).collect();
+        let numbers: HashSet<u64> = survey.writable.iter().map(|inode| inode.number).collect();
         self.mapped.retain(|inode, mapped| {
-            mapped.misses =
-                if numbers.contains(&inode.number) { 0 } else { mapped.misses + u8::from(is_complete) };
+            let is_found = numbers.contains(&inode.number);
+            mapped.misses = if is_found { 0 } else { mapped.misses + u8::from(survey.is_complete) };
             if mapped.misses == SURVEYS_TO_FORGET {
                 watcher.changes.inodes.entry(*inode).or_default().is_unknown = true;
             }
+            // It may only have been made read-only, which can be undone.
+            self.may_unprotect |= !is_found && survey.read_only.contains(&inode.number);
             mapped.misses < SURVEYS_TO_FORGET
         });
-        found.iter().for_each(|inode| self.note_mapping(*inode, false, watcher));
+        survey.writable.iter().for_each(|inode| self.note_mapping(*inode, false, watcher));
         self.collect_links(None);
     }
 
+    /// A thread is about to make a hard link to a file that could not be given a watch.
     pub(super) fn note_link(&mut self, thread: Thread) {
         self.linking.insert(thread);
     }
 
     /// A thread is about to write, and nobody knows to what. If that is a link outside the directory, its file needs a watch first.
     pub(super) fn note_unknown_write(&mut self, thread: Thread, watcher: &mut Watcher) {
+        // The descriptor of any other thread is only closed, or its lookup has failed this once.
+        let is_opaque = !thread.is_examinable() && !thread.is_gone();
+        self.opaque = Some(thread).filter(|_| is_opaque).or(self.opaque);
         self.collect_links(Some(thread));
         if std::mem::take(&mut self.has_new_links) || !self.linking.is_empty() {
-            watcher.become_blind();
+            if is_opaque {
+                watcher.become_blind();
+            }
             watcher.changes.is_incomplete = true;
         }
     }
