@@ -56,11 +56,11 @@ pub(super) fn link_into_place(staged: &Path, path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn move_into_place(staged: &Path, path: &Path) -> io::Result<()> {
-    or_as_moved(Directory::on_name(path, |path| fs::rename(staged, path)), staged, path)
+    move_name(path, staged, |path| fs::rename(staged, path))
 }
 
 pub(super) fn move_away(path: &Path, to: &Path) -> io::Result<()> {
-    or_as_moved(Directory::on_name(path, |path| fs::rename(path, to)), path, to)
+    move_name(path, path, |path| fs::rename(path, to))
 }
 
 /// Moves a file of the directory to the same relative path below `aside`, in one call, because it may be the only copy.
@@ -125,12 +125,19 @@ pub(super) fn lacking(capability: &'static str) -> impl Fn(io::Error) -> io::Err
     }
 }
 
-/// A directory that gets another parent is written to itself, which only its own owner may be able to do.
-fn or_as_moved(moved: io::Result<()>, from: &Path, to: &Path) -> io::Result<()> {
-    match moved {
-        Err(error) if is_denied(&error) && Directory::acts_as_owners() => {
-            Directory::on_file(from, |_| fs::rename(from, to))
+/// Renames `moved` to or from a name in the directory.
+///
+/// A directory that gets another parent is written to itself, so one user must be able to write to both. It is therefore given to the
+/// owner of the name's parent. Placing it sets its own owner again.
+fn move_name(name: &Path, moved: &Path, mut rename: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+    match Directory::on_name(name, &mut rename) {
+        Err(error)
+            if is_denied(&error) && Directory::acts_as_owners() && Directory::status_of(moved)?.is_dir() =>
+        {
+            let parent = Directory::status_of(name.parent().unwrap_or(name))?;
+            set_owner(moved, parent.uid(), parent.gid())?;
+            Directory::on_name(name, rename)
         }
-        moved => moved,
+        renamed => renamed,
     }
 }

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_capture::DirectoryError;
+use outrigger_capture::{Directory, DirectoryError};
 use outrigger_files::{Entry, Kind, Loaded, Name};
 
 use super::{Placement, Staging, calls};
@@ -105,6 +105,9 @@ impl Placement<'_> {
         }
         self.open_up(path);
         calls::move_away(&self.scope.root.join(path), &self.staging.path(old.file))?;
+        if Directory::acts_as_owners() {
+            self.did(path, Own::Status);
+        }
         self.did(path, Own::Name);
         Ok(())
     }
