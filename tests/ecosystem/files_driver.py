@@ -148,7 +148,10 @@ class Alone:
 def check_copy(site, program, directory, acknowledged, when):
     """The program must start alone on the directory, have the writes, and pass its own check."""
     # An export keeps the owners that the container saw.
-    if not program.keeps_owners:
+    if program.keeps_owners:
+        # Its top directory is closed to other users, unlike a volume.
+        directory.chmod(0o755)
+    else:
         run(["chown", "-hR", f"{os.getuid()}:{os.getgid()}", directory])
     if program.has_port:
         alone = Alone(site, program, directory)

@@ -288,3 +288,56 @@ def test_a_failed_truncation_does_not_explain_a_write_from_outside(start):
         until("the truncation to fail", lambda: RETURNED in host.wrapper.log())
         heal(host, client, other)
         assert is_stored(hosts, host, "db")
+
+
+def test_a_mapping_that_was_read_only_for_a_long_time_is_followed_when_it_is_writable_again(start):
+    hosts, host = start(SOCKET)
+    client = connect(hosts.leader()).do(write("db", "'.' * (4 << 20)"))
+    client.do("global view, protect; view = mmap.mmap(os.open('db', os.O_RDWR), 0); protect = ctypes.CDLL(None).mprotect")
+    client.do("global start; start = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(view)))")
+    until("the advice that names the mapping", lambda: host.report()["advice"])
+    client.do("assert protect(start, len(view), mmap.PROT_READ) == 0")
+    until("the mapping to be forgotten", lambda: not host.report()["advice"])
+    client.do("assert protect(start, len(view), mmap.PROT_READ | mmap.PROT_WRITE) == 0; view[0] = 0")
+    assert is_stored(hosts, host, "db")
+
+
+def test_mapping_a_file_on_a_lasting_disk_waits_for_earlier_changes(start, site):
+    (site.folder / "queue").write_text("open")
+    hosts, host = start(is_linked=True)
+    client = Client(hosts.leader()).do("")
+    host.link.requests.clear()
+    client.send(f"{write('job')}\nmmap.mmap(os.open('../queue', os.O_RDWR), 0)[:4] = b'done'")
+    until("the change", (host.directory / "job").read_text)
+    holds("the job to stay open", lambda: (site.folder / "queue").read_text() == "open", WAIT_SECONDS)
+    heal(host, client)
+    assert (site.folder / "queue").read_text() == "done" and is_stored(hosts, host, "job")
+
+
+def test_a_truncation_through_a_link_that_the_program_has_just_made_is_stored(start):
+    hosts, host = start()
+    Client(hosts.leader()).do(write("db"))
+    # A file that was there before the run has no watch of its own.
+    Client(restart(hosts, host)).do("os.link('db', '../link'); os.truncate('../link', 0)")
+    assert (hosts.export() / "db").read_text() == ""
+
+
+@needs_root
+def test_without_the_filter_a_busy_program_that_has_dropped_root_gets_its_responses(start):
+    hosts, host = start(SOCKET, "--gate-only")
+    client = connect(restart(hosts, host, WITHOUT_PTRACE))
+    client.do("global file; file = os.open('db', os.O_RDWR | os.O_CREAT); os.setgid(12); os.setuid(34)")
+    Client(host).send("while True: pass")
+    for number in range(5):
+        client.do(f"os.write(file, b'{number}')")
+    assert (hosts.export() / "db").read_text() == "01234" and host.report()["metrics"]["pauses"] > 0
+
+
+def test_without_the_filter_responses_pass_while_another_process_writes_an_ignored_file(start):
+    hosts, host = start("--gate-only", "--ignore=*.log")
+    client = Client(hosts.leader()).do("global file; file = os.open('db', os.O_RDWR | os.O_CREAT); os.write(file, os.urandom(4 << 20))")
+    host.site.start("logger", ["sh", "-c", 'while :; do echo line >>"$0"; done', host.directory / "busy.log"])
+    until("the log", (host.directory / "busy.log").exists)
+    for _ in range(3):
+        client.do("os.write(file, b'x')")
+    assert is_stored(hosts, host, "db")
