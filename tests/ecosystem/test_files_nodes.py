@@ -164,6 +164,22 @@ def test_a_leader_whose_disk_fails_gives_way_with_every_acknowledged_write(new_h
     assert not has_response(client)
 
 
+@pytest.mark.parametrize("how", ["unmounted", "moved"])
+def test_a_leader_whose_directory_vanishes_gives_way_with_every_acknowledged_write(new_hosts, how):
+    hosts = new_hosts()
+    mounted = ["unshare", "--mount", "sh", "-c", 'mkdir "$0" && mount -t tmpfs none "$0" && exec "$@"', hosts.all[0].directory]
+    leader, client = lead(hosts, mounted if how == "unmounted" else [])
+    client.do(write("acknowledged"))
+    standby = join(hosts)
+    if how == "moved":
+        leader.directory.rename(leader.directory.with_name("moved"))
+    else:
+        run(["nsenter", f"--target={leader.wrapper_pid()}", "--mount", "umount", "--lazy", leader.directory])
+    client.send("")
+    await_takeover(hosts, standby).do("assert open('acknowledged').read() == 'x'")
+    assert not has_response(client)
+
+
 def test_a_leader_without_watches_and_without_a_standby_stays_and_goes_on(new_hosts):
     hosts = new_hosts(size=1)
     leader, client = lead(hosts, with_watches(FEW))

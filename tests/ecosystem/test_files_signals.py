@@ -269,3 +269,11 @@ def test_postgresql_fails_no_transaction_while_it_reloads_and_its_processes_are_
     sums = "SELECT count(*), sum(delta) - (SELECT sum(abalance) FROM pgbench_accounts) FROM pgbench_history"
     assert call(server.program, lambda client: client.call(sums), server.ip, INNER) == [["2000", "0"]]
     server.check(acknowledged, "ERROR:|PANIC:|could not")
+
+
+@needs_root
+def test_a_traced_program_without_handlers_gets_no_eintr_when_a_child_exits(site):
+    run(["cc", "-Wall", "-Werror", "-o", site.folder / "wait", SOURCES / "wait_without_handlers.c"])
+    (host,) = Hosts(site, lambda *_: [site.folder / "wait"], "--ttl=60", size=1, is_gated=False).all
+    host.start()
+    assert host.wrapper.child.wait(PATIENCE_SECONDS) == 0, host.wrapper.log()

@@ -15,11 +15,13 @@ import os
 import select
 import shutil
 import socket
+import stat
 import subprocess
 import sys
 import tempfile
 import threading
 import time
+import zlib
 from pathlib import Path
 
 import calls
@@ -148,6 +150,15 @@ def moments(folder: Path, seed: int, count: int) -> list[dict[str, Intervals]]:
     return found
 
 
+def listing(root: Path) -> set[tuple[str, str, int, int]]:
+    """Each path with its mode, its links and a checksum."""
+    found = ((path, path.lstat()) for path in root.rglob("*") if ".outrigger" not in path.parts)
+    return {
+        (str(path.relative_to(root)), oct(status.st_mode), status.st_nlink, zlib.crc32(path.read_bytes()) if stat.S_ISREG(status.st_mode) else 0)
+        for path, status in found
+    }
+
+
 def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> None:
     folder = parent / f"calls-{seed}"
     folder.mkdir()
@@ -171,7 +182,8 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
         earliest = min(begin for begin, _ in possible)
         shutil.rmtree(export)
     for actor in range(calls.ACTORS):
-        assert calls.digest(folder / "standby", actor) == calls.digest(folder / "directory", actor), f"seed {seed}: the standby has other files"
+        is_equal = calls.digest(folder / "standby", actor) == calls.digest(folder / "directory", actor)
+        assert is_equal, f"seed {seed}: the standby has other files: {sorted(listing(folder / 'standby') ^ listing(folder / 'directory'))}"
     if "slots" in calls.scenario(seed):
         assert (folder / "standby/slots").read_bytes() == (folder / "directory/slots").read_bytes(), f"seed {seed}: the standby has other slots"
     assert max(sent) - first > 3, "the calls were stored in too few cuts to prove anything"

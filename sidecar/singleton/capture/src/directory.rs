@@ -192,6 +192,7 @@ impl Directory {
     /// # Errors
     /// If the node is at fault. A program that has removed or replaced the file is not.
     pub fn check_disk(&self) -> Result<(), DirectoryError> {
+        self.scope.check_mount().map_err(DirectoryError::io(&self.scope.root))?;
         let path = mark(&self.scope.root, POSITION);
         // Opening does not wait for a thaw. This does, before it finds that the file is no directory.
         drop(Self::on_name(&path, |path| fs::remove_dir(path)));

@@ -53,11 +53,9 @@ impl CaptureError {
     #[must_use]
     pub fn is_fault_of_node(&self) -> bool {
         match self {
-            Self::Watch { .. } => true,
+            Self::Watch { .. } | Self::Missing(_) => true,
             Self::Io { error, .. } => is_fault_of_node(error),
-            Self::Changing(_) | Self::Restless(_) | Self::TooDeep(_) | Self::Missing(_) | Self::Limit(_) => {
-                false
-            }
+            Self::Changing(_) | Self::Restless(_) | Self::TooDeep(_) | Self::Limit(_) => false,
         }
     }
 

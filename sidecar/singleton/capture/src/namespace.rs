@@ -259,6 +259,7 @@ impl Namespace {
             return Ok(());
         }
         let handle = open(root, OFlags::DIRECTORY).map_err(CaptureError::io(root))?;
+        monitor.scope.check_mount().map_err(CaptureError::io(root))?;
         let (handle, metadata) = handle.ok_or_else(|| CaptureError::Missing(root.clone()))?;
         let is_first = self.by_watch.is_empty() && self.nodes.is_empty();
         self.forget(ROOT);

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use outrigger_settings::files::Ignore;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use crate::contents::as_owner_of;
 use crate::mounts::{self, Views};
@@ -25,6 +26,8 @@ pub struct Scope {
     /// Paths that belong to somebody else: other volumes that are mounted below the root, and those of the wrapper and of ext4.
     reserved: Vec<PathBuf>,
     views: Views,
+    /// The mount and the device that the root was on at the start.
+    disk: [u64; 3],
     /// Each mount point, and whether what is written there *lasts*: it may still be there when a run has replaced the directory.
     mounts: Vec<(PathBuf, bool)>,
     /// The program can make a lasting change outside the directory.
@@ -44,7 +47,16 @@ impl Scope {
             nested.filter(|path| path.parent().is_some()).chain(ALWAYS_RESERVED.map(PathBuf::from)).collect();
         let views = Views::of(&root, &mounts);
         let mounts = mounts.into_iter().map(|mount| (mount.point, mount.may_outlive_node)).collect();
-        Ok(Self { root, ignore, reserved, views, mounts, has_lasting: false, shares_volume: false })
+        Ok(Self {
+            disk: disk_of(&root)?,
+            root,
+            ignore,
+            reserved,
+            views,
+            mounts,
+            has_lasting: false,
+            shares_volume: false,
+        })
     }
 
     /// Prepares for a program that runs on the directory. A container's own file system is dropped with it.
@@ -78,6 +90,13 @@ impl Scope {
         };
         let real = resolve(parent)?.join(name);
         Ok(self.is_lasting(&real) || (real.is_symlink() && self.is_lasting(&resolve(&real)?)))
+    }
+
+    /// Fails if the root's path leads to another disk now. What is found there is not the program's doing, and must not be stored.
+    pub(crate) fn check_mount(&self) -> io::Result<()> {
+        let found = self.root.ancestors().find_map(|path| disk_of(path).ok());
+        let text = "its disk is no longer mounted there; mount it again, and restart outrigger elect";
+        if found == Some(self.disk) { Ok(()) } else { Err(io::Error::other(text)) }
     }
 
     /// Whether every hard link to a stored file is stored too. No link can lead out of a mount.
@@ -142,4 +161,9 @@ impl Scope {
     pub fn is_reserved(&self, path: &Path) -> bool {
         self.reserved.iter().any(|reserved| path.starts_with(reserved))
     }
+}
+
+fn disk_of(path: &Path) -> io::Result<[u64; 3]> {
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID)?;
+    Ok([found.stx_mnt_id, found.stx_dev_major.into(), found.stx_dev_minor.into()])
 }

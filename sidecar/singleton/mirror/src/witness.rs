@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use outrigger_capture::{CaptureError, Monitor, Named, Namespace, inode_of};
-use outrigger_files::{Entry, Event, Name, Names, ROOT};
+use outrigger_files::{Entry, Event, Name, Names, ROOT, Table};
 
 /// The queue holds 16,384 events by default, and a change causes at most six.
 const HEAR_EVERY: usize = 1024;
@@ -40,6 +40,8 @@ pub struct Witness {
     /// How many events are still expected, by the last component of the path.
     expected: HashMap<(Vec<u8>, Own), u32>,
     unheard: usize,
+    /// The files whose status has changed while a change by this process was expected under the same name. Either may have caused that.
+    pub(crate) described: Table<u64, ()>,
 }
 
 impl Witness {
@@ -58,6 +60,7 @@ impl Witness {
             is_exact: true,
             expected: HashMap::new(),
             unheard: 0,
+            described: Table::default(),
         }
     }
 
@@ -109,6 +112,10 @@ impl Witness {
             if let Some(count) = own.filter(|count| **count > 0) {
                 // The events of a status are merged, so they cannot be counted.
                 *count -= u32::from(change == Some(Own::Name));
+                let parent = self.namespace.directory_of(watch).filter(|_| change == Some(Own::Status));
+                if let Some(file) = parent.and_then(|parent| names.get(&Name { parent, name })) {
+                    self.described.insert(file, ());
+                }
                 continue;
             }
             let parent = self.namespace.directory_of(watch);

@@ -18,6 +18,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 use self::keyspace::InMemory;
+use crate::follow::Follower;
 use crate::replicate::Replicator;
 use crate::standby::Standby;
 use crate::{Files, Options};
@@ -218,4 +219,27 @@ async fn a_takeover_touches_only_what_has_changed_and_a_foreign_change_is_report
     drop(lead(&mut first).await);
     assert!(!was_read());
     assert!(state(&roots[1]) == state(&roots[0]) && was_read());
+}
+
+#[tokio::test]
+async fn a_foreign_chmod_is_undone_although_the_standby_sets_the_mode_of_a_file_with_the_same_name() {
+    let (keyspace, top) = (InMemory::default(), tempfile::tempdir().unwrap());
+    let roots = ["0", "1"].map(|name| top.path().join(name));
+    let [mut first, mut second] = roots.each_ref().map(|root| candidate(root, &keyspace));
+    for directory in ["a", "b"].map(|name| roots[0].join(name)) {
+        fs::create_dir(&directory).and_then(|()| fs::write(directory.join("f"), "x")).unwrap();
+    }
+    let mut replicator = lead(&mut first).await;
+    follow(&mut second).await;
+    fs::set_permissions(roots[0].join("a/f"), Permissions::from_mode(0o600)).unwrap();
+    replicator.store_changes(false).await.unwrap();
+
+    // This is during the download, after the standby has looked for foreign changes.
+    fs::set_permissions(roots[1].join("b/f"), Permissions::from_mode(0o777)).unwrap();
+    let (files, mut store) = (&second.files, second.files.store.clone());
+    let moment = store.moment(0, &mut Err).await.unwrap();
+    let mut follower = Follower { files, store: &mut store, monitor: files.next_monitor().unwrap(), moment };
+    second.mirror = Some(follower.catch_up(second.mirror.take(), false, &mut Err).await.unwrap());
+    follow(&mut second).await;
+    assert_eq!(state(&roots[1]), state(&roots[0]));
 }

@@ -51,13 +51,22 @@ impl Registers {
 
     /// A few waits fail with `EINTR` even if no handler runs. Returns the registers with which such a wait goes on instead.
     ///
-    /// It would begin with its whole timeout again, so a wait that serves as a timer is left to fail.
-    pub(crate) fn with_wait_resumed(mut self) -> Option<Self> {
+    /// It would begin with its whole timeout again. So one with a timeout is left to fail if the process has handlers, and therefore expects
+    /// that. Otherwise, an event loop's wait ends early without events, which cannot delay its timers.
+    pub(crate) fn with_wait_resumed(mut self, has_handlers: impl Fn() -> bool) -> Option<Self> {
         let user_regs_struct { rax, orig_rax, rdx, r10, .. } = self.0;
-        let is_no_timer = match orig_rax.cast_signed() {
-            libc::SYS_epoll_wait | libc::SYS_epoll_pwait => (r10 as i32) < 0,
-            libc::SYS_epoll_pwait2 | libc::SYS_semtimedop => r10 == 0,
-            libc::SYS_rt_sigtimedwait => rdx == 0,
+        if rax.cast_signed() != -i64::from(libc::EINTR) {
+            return None;
+        }
+        let goes_on = match orig_rax.cast_signed() {
+            libc::SYS_epoll_wait | libc::SYS_epoll_pwait if (r10 as i32) < 0 => true,
+            libc::SYS_epoll_pwait2 if r10 == 0 => true,
+            libc::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2 => {
+                self.0.rax = 0;
+                return (!has_handlers()).then_some(self);
+            }
+            libc::SYS_semtimedop => r10 == 0 || !has_handlers(),
+            libc::SYS_rt_sigtimedwait => rdx == 0 || !has_handlers(),
             // These fail so on a socket with a timeout.
             libc::SYS_read
             | libc::SYS_readv
@@ -73,7 +82,7 @@ impl Registers {
             _ => false,
         };
         self.0.rax = (-i64::from(ERESTARTNOHAND)).cast_unsigned();
-        (rax.cast_signed() == -i64::from(libc::EINTR) && is_no_timer).then_some(self)
+        goes_on.then_some(self)
     }
 }
 
@@ -105,9 +114,12 @@ impl Registers {
         self
     }
 
-    /// The result has overwritten the call's first argument, so a wait that has failed with `EINTR` cannot go on.
-    pub(crate) const fn with_wait_resumed(self) -> Option<Self> {
-        None
+    /// The result has overwritten the call's first argument, so a wait that has failed with `EINTR` cannot go on. For a process that does
+    /// not expect that, an event loop's wait ends without events.
+    pub(crate) fn with_wait_resumed(mut self, has_handlers: impl Fn() -> bool) -> Option<Self> {
+        let is_polling = matches!(self.0.regs[8] as c_long, libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2);
+        let has_failed = std::mem::take(&mut self.0.regs[0]).cast_signed() == -i64::from(libc::EINTR);
+        (is_polling && has_failed && !has_handlers()).then_some(self)
     }
 }
 

@@ -130,6 +130,11 @@ impl Thread {
         Ok((field::<char>(&status, "State:")? != 'R').then_some(Rest { switches }))
     }
 
+    /// The signals for which it has a handler, as a mask.
+    pub(crate) fn caught_signals(self) -> io::Result<u64> {
+        u64::from_str_radix(&field::<String>(&self.status()?, "SigCgt:")?, 16).map_err(io::Error::other)
+    }
+
     /// Whether any process traces it.
     pub fn is_traced(self) -> io::Result<bool> {
         Ok(field::<u32>(&self.status()?, "TracerPid:")? != 0)

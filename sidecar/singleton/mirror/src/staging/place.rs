@@ -19,6 +19,8 @@ use crate::witness::{Own, Witness};
 const NANOS: i64 = 1_000_000_000;
 /// What the owner needs to change a directory's contents.
 const OPEN_MODE: u32 = 0o700;
+/// How often the files are looked at again whose status may have been changed by another process.
+const MAX_DESCRIPTIONS: u32 = 2;
 const SET_GROUP: u32 = 0o2000;
 
 pub(crate) struct Placement<'a> {
@@ -61,14 +63,31 @@ impl<'a> Placement<'a> {
 
     pub(super) fn finish(mut self) -> Result<(), DirectoryError> {
         for (relative, file) in std::mem::take(&mut self.undescribed).into_iter().rev() {
-            let Some(entry) = self.loaded.tree.entries().get(&file) else { continue };
-            let path = self.scope.root.join(&relative);
-            let described =
-                Directory::status_of(&path).and_then(|found| self.describe(&relative, &entry, &found));
-            described.map_err(DirectoryError::io(&path))?;
+            self.describe_again(&relative, file)?;
         }
-        self.witness.into_iter().for_each(|witness| witness.hear(&self.loaded.names));
+        // Setting what is right already causes no event. The bound is for a file system that rounds times.
+        for left in (0..=MAX_DESCRIPTIONS).rev() {
+            let Some(witness) = &mut self.witness else { return Ok(()) };
+            witness.hear(&self.loaded.names);
+            let described = std::mem::take(&mut witness.described);
+            if described.is_empty() || witness.doubt.is_some() || left == 0 {
+                return Ok(());
+            }
+            for file in described.keys() {
+                self.loaded
+                    .names
+                    .path(file)
+                    .map_or(Ok(()), |relative| self.describe_again(&relative, file))?;
+            }
+        }
         Ok(())
+    }
+
+    fn describe_again(&mut self, relative: &Path, file: u64) -> Result<(), DirectoryError> {
+        let Some(entry) = self.loaded.tree.entries().get(&file) else { return Ok(()) };
+        let path = self.scope.root.join(relative);
+        let described = Directory::status_of(&path).and_then(|found| self.describe(relative, &entry, &found));
+        described.map_err(DirectoryError::io(&path))
     }
 
     /// Whether another volume is mounted at this path or above it, and the entry can be dropped without a loss.

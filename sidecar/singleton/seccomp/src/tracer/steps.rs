@@ -126,7 +126,8 @@ impl Steps {
     pub(super) fn handle(&mut self, tracee: Tracee, stop: Stop) -> Vec<u64> {
         let step = self.0.remove(&tracee);
         if matches!(stop, Stop::Signal(_) | Stop::Interrupted)
-            && let Some(registers) = tracee.registers().ok().and_then(Registers::with_wait_resumed)
+            && let Some(registers) =
+                tracee.registers().ok().and_then(|it| it.with_wait_resumed(|| has_handlers(tracee)))
         {
             tracee.set_registers(registers);
         }
@@ -239,6 +240,13 @@ fn has_failed_reported_call(tracee: Tracee, signal: i32) -> bool {
     !SYNCHRONOUS_SIGNALS.contains(&signal)
         && tracee.registers().ok().and_then(|registers| registers.interrupted_call()).is_some_and(is_reported)
         && !is_planted("no-restart")
+}
+
+/// Whether a signal from outside could run a handler. The C library has two signals for its own threads.
+fn has_handlers(tracee: Tracee) -> bool {
+    let harmless =
+        SYNCHRONOUS_SIGNALS.into_iter().chain([32, 33]).fold(0, |all, signal| all | 1 << (signal - 1));
+    !Thread(tracee.0).caught_signals().is_ok_and(|caught| caught & !harmless == 0)
 }
 
 fn is_reported(number: libc::c_long) -> bool {
