@@ -43,7 +43,7 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
         ignore: Ignore::new(&["*.tmp".to_owned()]).unwrap(),
         is_disposable: false,
         routes: Vec::new(),
-        is_gate_only: true,
+        is_gate_only: false,
         keeps_dumpable: false,
         shares_volume: false,
         waits_for_import: false,
