@@ -10,7 +10,14 @@ from pathlib import Path
 import pytest
 import singleton_files
 from election import needs_root
-from nodes import failing_disk, refusing, set_watches, with_capabilities, with_disk, with_watches
+from nodes import (
+    failing_disk,
+    refusing,
+    set_watches,
+    with_capabilities,
+    with_disk,
+    with_watches,
+)
 from processes import ROOT, holds, run, until
 from puppets import SOCKET, Client, blocked, puppet, stop, write
 from singleton_files import INNER, Hosts

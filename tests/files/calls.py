@@ -20,7 +20,15 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from unseen import MAPPED_BYTES, SLOTS, STORES, become_opaque, flip_slots, mapped_store, outlive_main_thread
+from unseen import (
+    MAPPED_BYTES,
+    SLOTS,
+    STORES,
+    become_opaque,
+    flip_slots,
+    mapped_store,
+    outlive_main_thread,
+)
 
 # While a file may be mapped, all output waits for a cut. The scenarios without a mapping test that it waits whenever it must.
 #
