@@ -9,7 +9,7 @@ mod survey;
 mod unseen;
 mod writes;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -65,6 +65,8 @@ pub(crate) struct State {
     root: Option<Inode>,
     mode: Mode,
     writes: Writes,
+    /// Written files that are not on a lasting disk. Any change of a name empties it, and so does each survey.
+    not_lasting: HashSet<Inode>,
     /// Each thread has at most one call, which bounds this and the ledger, apart from the gate's connections.
     held: Vec<Notification>,
     /// How many waiters the next cut waits for, and until when.
@@ -98,6 +100,7 @@ impl Monitor {
             root: None,
             mode: Mode::Open,
             writes: Writes::default(),
+            not_lasting: HashSet::new(),
             held: Vec::new(),
             expected: None,
             waiting_since: HashMap::new(),

@@ -245,6 +245,7 @@ impl Monitor {
 
     /// A change on a disk that outlasts the directory is output.
     fn judge_names(&self, state: &mut State, thread: Thread, paths: [Option<PathAt>; 2]) -> Verdict {
+        state.not_lasting.clear();
         let may_last = |path: PathAt| {
             !thread
                 .path_at(path)
@@ -260,11 +261,20 @@ impl Monitor {
 
     /// The same for a write. The program's log is no such change, nor is a temporary file without a name.
     fn is_lasting_write(&self, state: &mut State, thread: Thread, fd: i32, target: &Metadata) -> bool {
-        self.scope.has_lasting
-            && target.nlink() > 0
-            && !state.sockets.is_stream(inode_of(target))
-            && !thread.path(fd).is_ok_and(|path| !self.scope.is_lasting(&path))
-            && self.may_wait_outside(state)
+        let inode = inode_of(target);
+        if !self.scope.has_lasting
+            || target.nlink() == 0
+            || state.sockets.is_stream(inode)
+            || state.not_lasting.contains(&inode)
+        {
+            return false;
+        }
+        if thread.path(fd).is_ok_and(|path| !self.scope.is_lasting(&path)) {
+            // Another descriptor may have the file's other name.
+            state.not_lasting.extend((target.nlink() == 1).then_some(inode));
+            return false;
+        }
+        self.may_wait_outside(state)
     }
 
     fn may_wait_outside(&self, state: &mut State) -> bool {

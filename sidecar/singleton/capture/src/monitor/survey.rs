@@ -68,6 +68,7 @@ pub(super) fn repeat(monitor: &Weak<Monitor>) {
         std::thread::sleep(INTERVAL);
         let Some(monitor) = monitor.upgrade() else { return };
         let Some(program) = monitor.lock().program.clone() else { return };
+        monitor.lock().not_lasting.clear();
         let mut suspects = std::mem::take(&mut monitor.lock().sockets.suspects);
         suspects.retain(|socket| !external.contains(socket));
         if number % MAPS_EVERY == 0 {
