@@ -133,7 +133,7 @@ async fn check_recovery(release: Release, source: Option<&str>) -> Result<()> {
             .stage_previous(StagePreviousRequest { member_id: status.member_id, source: source.to_owned() })
             .await?;
     }
-    let staged = cluster.member(0)?.status().await?.staged.context("the staged export is gone")?;
+    let staged = cluster.until(0, "a status", |_| true).await?.staged.context("the staged export is gone")?;
     ensure!(staged.source == source.unwrap_or("the data of orders-0"), "{staged:?}");
     let founding = cluster.founding().await?;
     let id = founding.cluster_id;
