@@ -80,7 +80,10 @@ async fn create(kubectl: &Kubectl) -> Result<Subject> {
 async fn create_singleton(kubectl: &Kubectl) -> Result<Subject> {
     let container = json!({
         "name": "app", "image": HTTPD_IMAGE, "imagePullPolicy": "Never",
-        "command": ["/busybox", "httpd", "-f", "-p", "8080"], "ports": [{"name": "http", "containerPort": 8080}],
+        "command": ["/busybox", "sh", "-c", "echo up >/data/index.html && exec /busybox httpd -f -p 8080 -h /data"],
+        "ports": [{"name": "http", "containerPort": 8080}],
+        // A quantile of the waits needs some output.
+        "readinessProbe": {"httpGet": {"path": "/", "port": "http"}, "periodSeconds": 2},
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     });
     let spec = json!({
