@@ -64,7 +64,9 @@ impl Scope {
         for (point, lasts) in &mut self.mounts {
             *lasts &= !is_in_container || point.parent().is_some();
         }
-        self.has_lasting = self.mounts.iter().any(|(point, _)| self.is_lasting(point) && point.is_dir());
+        // The kubelet mounts single files, such as /etc/hosts, into every container.
+        let is_file = |point: &Path| point.metadata().is_ok_and(|found| !found.is_dir());
+        self.has_lasting = self.mounts.iter().any(|(point, _)| self.is_lasting(point) && !is_file(point));
         Self { shares_volume, ..self }
     }
 
@@ -89,7 +91,11 @@ impl Scope {
             return Ok(self.is_lasting(&resolve(path)?));
         };
         let real = resolve(parent)?.join(name);
-        Ok(self.is_lasting(&real) || (real.is_symlink() && self.is_lasting(&resolve(&real)?)))
+        let is_link = || match as_owner_of(&real, || real.symlink_metadata()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|found| found.is_symlink()),
+        };
+        Ok(self.is_lasting(&real) || (is_link()? && self.is_lasting(&resolve(&real)?)))
     }
 
     /// Fails if the root's path leads to another disk now. What is found there is not the program's doing, and must not be stored.

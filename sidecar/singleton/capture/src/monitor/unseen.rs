@@ -80,7 +80,8 @@ impl Unseen {
             |it: &&Mapping| it.addresses.start < addresses.end && addresses.start < it.addresses.end;
         let mut has_lasting = false;
         for mapping in mappings_of(thread)?.iter().flatten().filter(overlaps) {
-            let is_lasting = scope.is_lasting(&mapping.path) && mapping.path.exists();
+            let is_lasting =
+                scope.is_lasting(&mapping.path) && !matches!(mapping.path.try_exists(), Ok(false));
             mapping.inodes().into_iter().for_each(|inode| self.note_mapping(inode, is_lasting, watcher));
             has_lasting |= is_lasting;
         }
