@@ -33,7 +33,12 @@ async fn nine_voters_and_twenty_learners_are_ready_and_serve() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn losing_all_learners_delays_no_write_and_they_catch_up_by_snapshot() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut cluster = start(folder.path(), 3, 5).await?;
+    // A learner that joins causes a snapshot. If another one is being sent then, the leader keeps far more of its log for
+    // that receiver than this test writes. So the learners join one at a time.
+    let mut cluster = start(folder.path(), 3, 1).await?;
+    for _ in 1..5 {
+        cluster.add_learners(1).await?;
+    }
     let leader = cluster.leader().await?;
     let before = cluster.status(leader).await?;
     // A paused process keeps its connections open and reads nothing.
