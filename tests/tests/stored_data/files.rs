@@ -46,6 +46,28 @@ async fn the_same_files_are_extracted_from_a_released_store() -> Result<()> {
     .await
 }
 
+#[tokio::test]
+async fn stored_files_outlast_a_delete_of_all_keys_and_an_import_of_keys() -> Result<()> {
+    let (folder, expected) = unpack_as::<Exports>(SEVENTH, "files")?;
+    let mut cluster = prepare(&folder, 1).await?;
+    start(&mut cluster).await?;
+    let backups = Backups::of(&cluster, folder.path())?;
+    for command in ["del --prefix o", "put outrigger.dev/files/_/head other"] {
+        backups.refuses(command, "`outrigger files remove`").await?;
+    }
+    let older = backups
+        .run(&format!("backup extract --prefix=o --to-revision={}", expected.earlier_revision))
+        .await?;
+    std::fs::write(folder.path().join("keys"), older + r#"{"key":"other","value":"imported"}"#)?;
+    backups.refuses("import keys --overwrite", "`outrigger backup extract-files`").await?;
+    ensure!(cluster.get(0, "other").await?.as_deref() == Some("imported"));
+    check(&backups, "files export", &expected.latest).await?;
+
+    backups.run(&format!("backup extract-files --to-revision={} older", expected.earlier_revision)).await?;
+    backups.run("files import --replace older").await?;
+    check(&backups, "files export", &expected.earlier).await
+}
+
 /// What no fixture contains could become unreadable without failing a test.
 #[tokio::test]
 async fn the_fixtures_have_both_formats_and_what_format_2_added() -> Result<()> {

@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures::future::join_all;
 use outrigger_connect::{Asked, ClientChannel, ConnectError, Endpoints, or_socket};
+use outrigger_core::mvcc::FILES_PREFIX;
 use outrigger_proto::etcdserverpb::kv_client::KvClient;
 use outrigger_proto::etcdserverpb::{self as pb, compare, request_op};
 use outrigger_text::PathError;
@@ -35,6 +36,9 @@ pub struct Counts {
     /// Any of these fails the command, which then prints no JSON.
     #[serde(skip)]
     too_large: u64,
+    /// Keys of a singleton's stored files, which are valid only all together. They fail the command too.
+    #[serde(skip)]
+    of_files: u64,
 }
 
 struct Importer<'a> {
@@ -52,12 +56,18 @@ pub fn import<'a>(
 ) -> Pending<'a, ()> {
     Box::pin(async move {
         Importer { endpoints, client: None, options, counts }.file(options.file).await?;
-        match counts.too_large {
-            0 => Ok(()),
-            too_large => Err(RestoreError::Incomplete(format!(
+        let (Counts { too_large, of_files, .. }, mut problems) = (&*counts, Vec::new());
+        if *too_large > 0 {
+            problems.push(format!(
                 "{too_large} of the keys did not fit in a request: raise --max-request-bytes (spec.clients.maxRequestSize), or import only those with --overwrite"
-            ))),
+            ));
         }
+        if *of_files > 0 {
+            problems.push(format!(
+                "{of_files} of the keys were skipped, because they are a singleton's stored files ({FILES_PREFIX}): put those back with `outrigger backup extract-files` and `outrigger files import --replace`"
+            ));
+        }
+        if problems.is_empty() { Ok(()) } else { Err(RestoreError::Incomplete(problems.join("; "))) }
     })
 }
 
@@ -73,6 +83,10 @@ impl Importer<'_> {
             }
             keys += 1;
             let put = parse(&document).ok_or_else(|| RestoreError::Usage(format!("entry {keys} of {path:?} has no valid key, value or lease: use the output of `outrigger backup extract`")))?;
+            if put.key.starts_with(FILES_PREFIX.as_bytes()) {
+                self.counts.of_files += 1;
+                continue;
+            }
             bytes += put.key.len() + put.value.len();
             group.push(put);
             if group.len() >= GROUP_KEYS || bytes >= GROUP_BYTES {

@@ -15,6 +15,7 @@ mod lost;
 mod model;
 mod properties;
 mod reads;
+mod singleton_files;
 mod snapshots;
 mod stored;
 mod txns;

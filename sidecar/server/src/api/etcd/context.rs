@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_core::error::Refusal;
-use outrigger_core::mvcc::{Answer, Command, KeyRange, Range};
+use outrigger_core::mvcc::{Answer, Command, ForeignWrite, KeyRange, KvOp, Range};
 use outrigger_core::roster::Route;
 use outrigger_core::status::NodeStatus;
 use outrigger_core::types::MemberId;
@@ -89,11 +89,24 @@ impl ClientContext {
         refusal.into()
     }
 
-    /// Proposes a command as it is. A client's command goes through [`ClientContext::propose`], which checks its permissions.
+    /// Proposes a command. A client's command goes through [`ClientContext::propose`], which checks its permissions.
     ///
     /// # Errors
-    /// Why the node does not take it.
+    /// That it would damage a singleton's stored files, or why the node does not take it.
     pub(super) async fn submit(&self, node: &NodeHandle, command: Command) -> Result<Answer, ClientError> {
+        match command.op.as_ref().and_then(KvOp::foreign_write) {
+            None => self.submit_unchecked(node, command).await,
+            Some(ForeignWrite::Delete) => Box::pin(self.submit_unless_files_exist(node, command)).await,
+            Some(ForeignWrite::Put) => Err(ClientError::PutsFiles),
+        }
+    }
+
+    /// As [`ClientContext::submit`], whichever keys the command writes.
+    pub(super) async fn submit_unchecked(
+        &self,
+        node: &NodeHandle,
+        command: Command,
+    ) -> Result<Answer, ClientError> {
         let deletes_range = command.deleted_keys(&|range| u64::from(!range.end.is_empty())) > 0;
         let _reserved = if deletes_range && node.deletes().is_limited() {
             Some(Box::pin(self.reserve_delete(node, &command)).await?)

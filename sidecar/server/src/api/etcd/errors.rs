@@ -4,7 +4,7 @@
 
 use outrigger_core::auth::AuthRefusal;
 use outrigger_core::error::{MembershipRefusal, Refusal};
-use outrigger_core::mvcc::{KvRefusal, MAX_COMPARED_KEYS};
+use outrigger_core::mvcc::{FILES_END, FILES_PREFIX, KvRefusal, MAX_COMPARED_KEYS};
 use outrigger_core::values::{NoCopy, Unreadable};
 use outrigger_proto::refusals::{AUTH_REQUIRED, FAULTED, OTHER_HOST};
 use tonic::{Code, Status};
@@ -34,6 +34,10 @@ pub(crate) enum ClientError {
         /// How many fit.
         most: u64,
     },
+    /// An ordinary put names a key of a singleton's stored files.
+    PutsFiles,
+    /// An ordinary delete overlaps the keys of a singleton's stored files.
+    DeletesFiles,
     /// An enumeration holds a number that the protocol does not know.
     UnknownEnum {
         /// The field.
@@ -111,6 +115,21 @@ fn deletes_too_many(keys: u64, most: u64) -> Status {
     Status::resource_exhausted(format!(
         "etcdserver: deleting {keys} keys at once would exceed this member's memory limit: \
          delete at most {most} keys in a request and compact in between, or raise the limit"
+    ))
+}
+
+fn puts_files() -> Status {
+    Status::failed_precondition(format!(
+        "etcdserver: the prefix {FILES_PREFIX} is reserved for a singleton's stored files: use another key, or change the files with \
+         `outrigger files import --replace` or `outrigger files remove`"
+    ))
+}
+
+fn deletes_files() -> Status {
+    Status::failed_precondition(format!(
+        "etcdserver: the request would delete keys of a singleton's stored files, which have the prefix {FILES_PREFIX}: \
+         delete only ranges that end at {FILES_PREFIX} or begin at {FILES_END}, remove the files with `outrigger files remove`, \
+         or replace them with `outrigger files import --replace`"
     ))
 }
 
@@ -273,6 +292,8 @@ impl From<ClientError> for Status {
             ClientError::Faulted(fault) => return Status::unavailable(format!("{FAULTED}{fault}")),
             ClientError::TooLarge => (Code::InvalidArgument, "request is too large"),
             ClientError::DeletesTooMany { keys, most } => return deletes_too_many(*keys, *most),
+            ClientError::PutsFiles => return puts_files(),
+            ClientError::DeletesFiles => return deletes_files(),
             ClientError::AnswerTooLarge => (
                 Code::ResourceExhausted,
                 "the response is larger than 4 GiB: request fewer keys with a limit (any writes in the request were applied)",

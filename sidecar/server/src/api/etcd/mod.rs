@@ -28,6 +28,7 @@ pub(super) mod methods;
 mod observe;
 mod port;
 mod settings;
+mod singleton_files;
 mod snapshot;
 mod standard;
 mod translate;
