@@ -9,6 +9,7 @@ pub mod build;
 pub mod claim_metadata;
 pub mod claim_templates;
 pub mod headless;
+pub mod hostname;
 pub mod in_place;
 pub mod leader_service;
 pub mod placement;

@@ -124,10 +124,20 @@ impl Wanted {
         self.auth.as_ref().is_some_and(|auth| auth.enabled)
     }
 
-    /// The error that applies only to a cluster without volumes: its spec admits no client. One that has data keeps running.
+    /// A choice that the spec of a cluster without volumes must make. One that has data keeps running without it.
     #[must_use]
     pub fn error_if_new(&self) -> Option<Invalid> {
-        (!self.has_application && self.access.is_none() && !self.wants_auth()).then_some(Invalid::NoAccess)
+        let admits_nobody = !self.has_application && self.access.is_none() && !self.wants_auth();
+        let init = self.singleton.as_ref().and_then(|singleton| singleton.undeclared_init_container.clone());
+        let init = init.map(|container| Invalid::RestoredInit { container });
+        admits_nobody.then_some(Invalid::NoAccess).or(init).or_else(|| self.per_pod_error(|_| false))
+    }
+
+    /// The error for a singleton's volume whose files would not follow a failover, unless the program `has` that volume already.
+    #[must_use]
+    pub fn per_pod_error(&self, has: impl Fn(&str) -> bool) -> Option<Invalid> {
+        let volume = self.singleton.as_ref()?.unfollowed_volumes.iter().find(|volume| !has(volume))?;
+        Some(Invalid::PerPodVolume { volume: volume.clone() })
     }
 
     /// The revision at which a restore or recovery starts, given the Unix time in microseconds.
@@ -283,6 +293,29 @@ pub enum Invalid {
         field: &'static str,
         /// What is wrong, with the remedy.
         problem: String,
+    },
+    /// The template and `spec.singleton` both set the host name.
+    #[error(
+        "spec.singleton.hostname: spec.template.spec also decides the host name, with hostnameOverride or setHostnameAsFQDN; remove one of the two"
+    )]
+    Hostname,
+    /// The singleton writes to a volume that each pod has for itself.
+    #[error(
+        "spec.singleton.perPodVolumes: each pod has its own volume {volume:?}, so the program would find other files after a failover: to \
+         keep them, make it an emptyDir and name it in spec.singleton.files; if the program can do without them, add it to this list"
+    )]
+    PerPodVolume {
+        /// The volume's name.
+        volume: String,
+    },
+    /// An init container that only seeds the files would overwrite restored ones.
+    #[error(
+        "spec.singleton.files.initContainers: the init container {container:?} would run on the files that spec.bootstrap restores: set this \
+         field to SeedOnly if it only fills an empty directory, or to BeforeEachRun if it may change the restored files"
+    )]
+    RestoredInit {
+        /// The first one that mounts the files.
+        container: String,
     },
     /// The arbiter's pod template has a field that it cannot have.
     #[error("spec.arbiter.template.{field}: {problem}")]

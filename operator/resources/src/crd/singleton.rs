@@ -28,6 +28,17 @@ pub struct SingletonSpec {
     /// Keeps the program's files across failovers, as a crash would have left them. It can be added or removed only during a hibernation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesSpec>,
+    /// The host name of all pods, so that the program has the same after a failover. If it is empty, each pod has its own name. With `files`, the default is the current one, which for a new cluster is `NAME-0`. Kubernetes ignores it before 1.35, unless the feature gate `HostnameOverride` is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 63),
+        regex(pattern = r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*)?$")
+    )]
+    pub hostname: Option<String>,
+    /// Claim templates and hostPath volumes whose files the program can do without, such as a cache. Each pod has its own, so they do not follow a failover. The container may write to no other such volume.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(max = 63)))]
+    pub per_pod_volumes: Vec<String>,
 }
 
 /// The program of `spec.singleton`.
@@ -75,6 +86,9 @@ pub struct SingletonStatus {
     /// Marks the stored files as this RaftCluster's, so that `waitForImport` can tell them from those of an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_owner: Option<String>,
+    /// The host name that the pods ask Kubernetes for. If it is empty or absent, each has its own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
 }
 
 /// The state of the program.

@@ -17,9 +17,9 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use outrigger_resources::cluster::build::{self, Budget, Children};
-use outrigger_resources::cluster::headless;
 use outrigger_resources::cluster::ids::{ClusterName, Pool};
 use outrigger_resources::cluster::validate::Wanted;
+use outrigger_resources::cluster::{headless, hostname};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -303,7 +303,13 @@ impl<'a> Applier<'a> {
         }
         let mut how = PatchParams::apply(MANAGER).force().validation_strict();
         how.dry_run = !self.writes;
-        match api.patch(&name, &how, &Patch::Apply(&wanted)).await {
+        let mut result = api.patch(&name, &how, &Patch::Apply(&wanted)).await;
+        if let Err(kube::Error::Api(status)) = &result
+            && drop_unknown_hostname(&mut wanted, &status.message)
+        {
+            result = api.patch(&name, &how, &Patch::Apply(&wanted)).await;
+        }
+        match result {
             // Only the API server knows whether a value in another form is another value: `cpu: 1` is stored as `"1"`.
             Ok(made) if live.as_ref().is_some_and(|live| is_same(live, &made)) => {
                 self.written.0.insert(key, (asked, made.resource_version()));
@@ -373,6 +379,18 @@ impl<'a> Applier<'a> {
     }
 }
 
+/// Removes the operator's host name from a StatefulSet if the API server does not know that field. Returns whether it has.
+fn drop_unknown_hostname(wanted: &mut Value, refusal: &str) -> bool {
+    let annotations = wanted.pointer("/spec/template/metadata/annotations");
+    if annotations.is_none_or(|all| all.get(hostname::ANNOTATION).is_none())
+        || !refusal.contains(&format!(".{}: field not declared in schema", hostname::FIELD))
+    {
+        return false;
+    }
+    let pod = wanted.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut);
+    pod.and_then(|pod| pod.remove(hostname::FIELD)).is_some()
+}
+
 /// Whether an apply has changed nothing but what was noted about it.
 fn is_same<K: Resource + Clone + Serialize>(live: &K, made: &K) -> bool {
     let content = |of: &K| {
@@ -423,6 +441,25 @@ fn hash(value: &Value) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_operators_host_name_is_left_out_for_an_api_server_that_lacks_the_field() {
+        let unknown = |field: &str| {
+            format!(
+                "failed to create typed patch object (shop/a; apps/v1, Kind=StatefulSet): .spec.template.spec.{field}: field not declared in schema"
+            )
+        };
+        for (annotations, field, is_dropped) in [
+            (json!({hostname::ANNOTATION: "a-0"}), hostname::FIELD, true),
+            (json!({hostname::ANNOTATION: "a-0"}), "typo", false),
+            (json!({}), hostname::FIELD, false),
+        ] {
+            let template = json!({"metadata": {"annotations": annotations}, "spec": {hostname::FIELD: "a-0"}});
+            let mut set = json!({"spec": {"template": template}});
+            assert_eq!(drop_unknown_hostname(&mut set, &unknown(field)), is_dropped, "{annotations} {field}");
+            assert_eq!(set["spec"]["template"]["spec"][hostname::FIELD].is_null(), is_dropped);
+        }
+    }
 
     #[test]
     fn an_apply_that_only_notes_who_applied_it_has_changed_nothing() {

@@ -6,6 +6,7 @@
 //! Two cases are left to `apply`: a field that is no longer wanted goes unnoticed here, and a value that the API server writes in another
 //! form (`0.5` as `500m`) seems to differ.
 
+use outrigger_resources::cluster::hostname;
 use serde_json::Value;
 
 /// The fields that select pods, to which no API server adds anything.
@@ -20,7 +21,8 @@ pub(crate) fn covers(live: &Value, wanted: &Value) -> bool {
             wanted.iter().all(|(key, wanted)| match live.get(key) {
                 Some(live) if SELECTORS.contains(&key.as_str()) => live == wanted,
                 Some(live) => covers(live, wanted),
-                None => is_empty(wanted),
+                // The live object was read into a type without that field. A change of it shows in the hash that `apply` records.
+                None => key == hostname::FIELD || is_empty(wanted),
             })
         }
         (Value::Array(live), Value::Array(wanted)) => {
@@ -52,6 +54,7 @@ mod tests {
             (json!({"a": 1, "b": 2}), json!({"a": 1}), true),
             (json!({"a": 1}), json!({"a": 2}), false),
             (json!({}), json!({"a": 1}), false),
+            (json!({}), json!({"hostnameOverride": "a"}), true),
             (json!({}), json!({"a": null, "b": [], "c": {"d": null}}), true),
             (json!({"a": {"b": 1, "c": 2}}), json!({"a": {"c": 2}}), true),
             (json!({"a": [1, 2]}), json!({"a": [1]}), false),

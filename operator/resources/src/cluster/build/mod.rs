@@ -94,10 +94,12 @@ pub struct Blueprint<'a> {
     pub kept_cluster: Option<ClusterId>,
     /// What the client port's configuration depends on besides the spec.
     pub exposure: Exposure,
-    /// The user's ingress rules for a singleton's ports, rewritten for the ports that its clients connect to.
+    /// The ingress rules for a singleton's ports that depend on live objects: the user's, rewritten for the gate, or one for the program's ports.
     pub gate_rules: &'a [NetworkPolicyIngressRule],
     /// `status.singleton.filesOwner`. It is empty if the pods name no owner.
     pub files_owner: &'a str,
+    /// `status.singleton.hostname`. It is empty if each pod has its own name.
+    pub hostname: &'a str,
     /// The CA certificates that clients trust; `None` without `spec.tls`.
     pub server_ca: Option<&'a str>,
     /// What the operator was started with.

@@ -110,7 +110,7 @@ fn first_closed(blueprint: Blueprint<'_>) -> Option<u16> {
     }
 }
 
-/// The restricted ports. They include the program's own, because `spec.singleton.files` admits clients only through [`routed_ports`].
+/// The restricted ports. With `spec.singleton.files` they include the program's own, which the blueprint's `gate_rules` open where that is safe.
 fn closed_ports(blueprint: Blueprint<'_>) -> Option<BTreeSet<(&'static str, u16)>> {
     let own = routes(blueprint.spec).into_iter().map(|route| (route.protocol, route.program));
     // Probes and metrics need the HTTP port, even if the leader Service has it too.

@@ -18,8 +18,10 @@ use super::{
     APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels, mesh,
     peer_tls_name,
 };
+use crate::cluster::hostname;
 use crate::cluster::ids::ClusterName;
 use crate::cluster::placement::ZONE_LABEL;
+use crate::cluster::validate::Singleton;
 
 /// The sidecar's container.
 pub const SIDECAR: &str = "outrigger-sidecar";
@@ -108,9 +110,24 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         {
             prepend(container, "env", owner);
         }
+        share_hostname(&mut template, singleton, blueprint.hostname);
         singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
     }
     template
+}
+
+/// The wrapper learns the name too, because Kubernetes may ignore it, and imported files may be named after it.
+fn share_hostname(template: &mut Value, singleton: &Singleton, name: &str) {
+    if name.is_empty() || singleton.template_sets_hostname {
+        return;
+    }
+    set(object(object(template, "metadata"), "annotations"), hostname::ANNOTATION, json!(name));
+    set(object(template, "spec"), hostname::FIELD, json!(name));
+    if singleton.files.is_some()
+        && let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index))
+    {
+        prepend(container, "env", json!({"name": "OUTRIGGER_FILES_HOSTNAME", "value": name}));
+    }
 }
 
 /// The wrapper compares it with the stored files' owner, and `outrigger files` in the sidecar's container sets that.

@@ -2,6 +2,7 @@
 
 mod arbiter;
 mod budget;
+mod hostname;
 mod learners;
 mod mesh;
 mod released;
@@ -76,6 +77,7 @@ fn changed(
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
+hostname: "",
         server_ca: None,
         settings: &settings,
     };

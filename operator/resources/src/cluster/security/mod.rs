@@ -4,6 +4,7 @@
 //! connect.
 
 mod gate;
+mod own_ports;
 mod policies;
 #[cfg(test)]
 mod tests;
@@ -86,7 +87,7 @@ pub struct Posture {
     pub keeps_policy: bool,
     /// Whether the first StatefulSet must wait for the NetworkPolicy.
     pub needs_policy: bool,
-    /// Why a new cluster is not started.
+    /// Why a new cluster is not started, or a running one keeps its pod template.
     pub error: Option<Invalid>,
     /// See [`Blueprint::gate_rules`](super::build::Blueprint::gate_rules).
     pub gate_rules: Vec<NetworkPolicyIngressRule>,
@@ -113,8 +114,10 @@ impl Posture {
             routes: routes(&cluster.spec),
             pods: workload.leader_labels(cluster, &wanted.name),
         };
-        let gate_rules = if settings.network_policies { gate.rules() } else { Vec::new() };
+        let mut gate_rules = if settings.network_policies { gate.rules() } else { Vec::new() };
         let policies = Policies::of(policies, &wanted.name, &pod_labels);
+        // Where the user's policies decide who connects, they name these ports themselves.
+        gate_rules.extend(own_ports::rule(&cluster.spec, workload).filter(|_| !policies.isolate));
         let live = workload.ports();
         // The template comes first. Without a StatefulSet, which is recreated when volumes grow, a pod stands in for it.
         let current = live.first().map(|port| &port.flags);
@@ -139,7 +142,7 @@ impl Posture {
             exposure,
             keeps_policy: false,
             needs_policy,
-            error: wanted.error_if_new().filter(|_| workload.is_new()),
+            error: workload.missing_choice(wanted),
             gate_problem: gate.problem(&gate_rules, &pod_labels),
             gate_rules,
             wanted: PodPort { flags: PortFlags::wanted(wanted, exposure), secret },

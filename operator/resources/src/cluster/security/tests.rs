@@ -1,6 +1,7 @@
 //! Renders objects, feeds them back as the live state, and checks the next reconcile's decisions.
 
 mod gate;
+mod singleton;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -97,6 +98,7 @@ impl World {
             exposure: posture.exposure,
             gate_rules: &posture.gate_rules,
             files_owner: "",
+hostname: "",
             server_ca: None,
             settings: &self.settings,
         });

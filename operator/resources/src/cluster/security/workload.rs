@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::cluster::build::{self, DEFAULT_ACCESS_LABEL, PortFlags, SERVER_TLS_VOLUME, SIDECAR};
 use crate::cluster::ids::ClusterName;
 use crate::cluster::leader_service::labels::ROLE_LABEL;
-use crate::cluster::validate::Wanted;
+use crate::cluster::validate::{Invalid, Wanted};
 use crate::cluster::volumes::template_labels;
 use crate::crd::{AccessScope, RaftCluster};
 
@@ -51,12 +51,30 @@ impl PodPort {
 impl Workload<'_> {
     /// The client port of the StatefulSet's template, and then of each pod.
     pub(super) fn ports(&self) -> Vec<PodPort> {
+        self.pod_specs().map(PodPort::of).collect()
+    }
+
+    /// That of the StatefulSet's template, and then that of each pod.
+    pub(super) fn pod_specs(&self) -> impl Iterator<Item = &PodSpec> {
         let template = self.set.and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
-        template
-            .into_iter()
-            .chain(self.pods.iter().chain(&self.others).filter_map(|pod| pod.spec.as_ref()))
-            .map(PodPort::of)
-            .collect()
+        template.into_iter().chain(self.pods.iter().chain(&self.others).filter_map(|pod| pod.spec.as_ref()))
+    }
+
+    /// A choice that the spec lacks. What the StatefulSet already does needs none, so an upgrade of the operator stops no cluster.
+    pub(super) fn missing_choice(&self, wanted: &Wanted) -> Option<Invalid> {
+        if self.is_new() {
+            return wanted.error_if_new();
+        }
+        let (template, name) = (&self.set?.spec.as_ref()?.template, &wanted.singleton.as_ref()?.name);
+        let annotations = template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
+        let is_singleton = annotations.is_some_and(|all| all.contains_key(build::PROGRAM_VERSION_ANNOTATION));
+        let program = template.spec.iter().flat_map(|pod| &pod.containers).find(|it| it.name == *name);
+        wanted.per_pod_error(|volume| {
+            program.filter(|_| is_singleton).is_some_and(|program| {
+                program.volume_mounts.iter().flatten().any(|mount| mount.name == volume)
+                    || program.volume_devices.iter().flatten().any(|device| device.name == volume)
+            })
+        })
     }
 
     /// Whether no pod runs or is about to: the cluster is new or hibernated.

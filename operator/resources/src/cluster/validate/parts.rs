@@ -37,6 +37,9 @@ impl Invalid {
             | Self::ReservedPort { .. }
             | Self::Singleton { .. }
             | Self::Files { .. }
+            | Self::Hostname
+            | Self::PerPodVolume { .. }
+            | Self::RestoredInit { .. }
             | Self::ArbiterTemplate { .. }
             | Self::NoAccess
             | Self::HostNetwork => Part::PodTemplate,

@@ -8,9 +8,10 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Invalid;
 use super::files::{self, Files};
 use super::ports::port_number;
+use super::{Invalid, volumes};
+use crate::cluster::hostname;
 use crate::crd::RaftCluster;
 
 /// What a new version gets to become ready, on top of what its probes state.
@@ -45,6 +46,12 @@ pub struct Singleton {
     pub pre_stop: Option<PreStop>,
     /// Its stored files.
     pub files: Option<Files>,
+    /// The template has a field that decides the pods' host names.
+    pub template_sets_hostname: bool,
+    /// The volumes that it writes, that each pod has for itself, and that `perPodVolumes` does not name.
+    pub unfollowed_volumes: Vec<String>,
+    /// An init container that would run on restored files, although the spec does not say that it may.
+    pub undeclared_init_container: Option<String>,
 }
 
 /// What a preStop hook does.
@@ -141,6 +148,16 @@ pub(super) fn read(cluster: &RaftCluster, election_timeout: Duration) -> Result<
     let startup = probe("startupProbe", container.startup_probe)?;
     let readiness = probe("readinessProbe", container.readiness_probe)?;
     let deadline = singleton.progress_deadline_seconds.map(seconds);
+    let files = files::read(cluster, found)?;
+    let template_sets_hostname = spec.template.pointer("/spec/setHostnameAsFQDN") == Some(&Value::Bool(true))
+        || spec.template.get("spec").and_then(|pod| pod.get(hostname::FIELD)).is_some_and(Value::is_string);
+    if template_sets_hostname && singleton.hostname.as_ref().is_some_and(|name| !name.is_empty()) {
+        return Err(Invalid::Hostname);
+    }
+    let undeclared = files.iter().filter(|it| spec.bootstrap.is_some() && it.spec.init_containers.is_none());
+    let undeclared_init_container = undeclared.flat_map(|files| &files.init_containers).next().cloned();
+    let mut unfollowed_volumes = volumes::per_pod(spec, found);
+    unfollowed_volumes.retain(|volume| !singleton.per_pod_volumes.contains(volume));
     Ok(Some(Singleton {
         name: singleton.container.clone(),
         version: version(&singleton.container, &spec.template),
@@ -153,7 +170,10 @@ pub(super) fn read(cluster: &RaftCluster, election_timeout: Duration) -> Result<
         startup,
         liveness: probe("livenessProbe", container.liveness_probe)?,
         readiness,
-        files: files::read(cluster, found)?,
+        files,
+        template_sets_hostname,
+        unfollowed_volumes,
+        undeclared_init_container,
         pre_stop: lifecycle.pre_stop.map(|hook| read_pre_stop(hook, &ports).unwrap_or(PreStop::Other)),
     }))
 }

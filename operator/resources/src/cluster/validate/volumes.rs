@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Invalid, items};
 use crate::crd::volume_claims::{ClaimTemplate, Retention};
-use crate::crd::{DeletionPolicy, RaftCluster};
+use crate::crd::{DeletionPolicy, RaftCluster, RaftClusterSpec};
 
 /// The volumes that the spec asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +57,25 @@ pub(super) fn read(cluster: &RaftCluster, wrong: &mut Vec<Invalid>) -> WantedVol
         }
     }
     wanted
+}
+
+/// The persistent volumes that a container can write, and of which each pod has its own: claim templates, and directories of its node.
+pub(super) fn per_pod(spec: &RaftClusterSpec, container: &Value) -> Vec<String> {
+    let is_directory = |source: &Value| {
+        let kind = source.get("type").and_then(Value::as_str).unwrap_or_default();
+        source.is_object() && matches!(kind, "" | "Directory" | "DirectoryOrCreate")
+    };
+    let of_node = items(spec.template.get("spec"), "volumes")
+        .filter(|volume| volume.get("hostPath").is_some_and(is_directory))
+        .filter_map(|volume| volume.get("name")?.as_str());
+    let is_written = |volume: &&str| {
+        // kubectl reads an unquoted `yes` as true, and the plugin's parser as a string.
+        let is_writable = |mount: &Value| mount.get("readOnly").is_none_or(|it| it.is_null() || it == false);
+        let mut uses = items(Some(container), "volumeMounts").chain(items(Some(container), "volumeDevices"));
+        uses.any(|mount| mount.get("name").is_some_and(|name| name == *volume) && is_writable(mount))
+    };
+    let claimed = spec.volume_claim_templates.iter().map(|template| template.metadata.name.as_str());
+    claimed.chain(of_node).filter(is_written).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use outrigger_proto::v1::direct_singleton_request::Directive;
 use outrigger_proto::v1::{ExpectRestart, SingletonResponse};
 use outrigger_resources::admin_client::{AdminClients, AdminError, Callee};
 use outrigger_resources::cluster::facts::Facts;
+use outrigger_resources::cluster::hostname;
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
 use outrigger_resources::cluster::plan::unsupported;
@@ -67,6 +68,7 @@ pub(super) async fn observe(
     // The StatefulSet of a deleted RaftCluster may not be gone yet.
     let set = objects.main.set.as_ref().filter(|set| is_ours(*set, &request.owner.uid, &request.wanted.name));
     status.files_owner = singleton::files::owner(request.live, set);
+    status.hostname = hostname::choose(request.live, set);
     Some(status)
 }
 

@@ -56,6 +56,7 @@ fn running() -> FakeApi {
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
+hostname: "",
         server_ca: None,
         settings: &settings,
     })

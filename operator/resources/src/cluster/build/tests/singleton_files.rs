@@ -72,7 +72,7 @@ fn is_open(spec: &Value, container: &Value, protocol: &str, port: u64) -> bool {
 }
 
 #[test]
-fn the_leader_service_reaches_only_the_gate_and_the_policy_closes_the_programs_ports() {
+fn the_leader_service_reaches_only_the_gate_and_the_programs_ports_are_closed_without_a_further_rule() {
     let spec = with_files(|_| {});
     let container = container(&spec);
     let command = line(&container["command"]);

@@ -1,7 +1,7 @@
 //! How the clients of each port of the leader Service reach a program with `spec.singleton.files`: through the gate, or directly.
 //!
-//! The Service and the NetworkPolicy refer to a container port by name, and each pod resolves that name for itself. A pod gives the name to
-//! the program's own port only together with `--direct-port`, which a wrapper rejects unless it holds the program's sends. So no client
+//! The Service refers to a container port by name, and each pod resolves that name for itself. A pod gives the name to the program's own
+//! port only together with `--direct-port`, which a wrapper rejects unless it holds the program's sends. So no client of the Service
 //! reaches a program whose sends do not wait, whatever mix of templates and images the pods have.
 
 use k8s_openapi::api::core::v1 as core;
@@ -35,6 +35,31 @@ pub struct Route {
 }
 
 impl Route {
+    /// Whether what is sent from the program's port waits for the files without the gate, so that clients of the pod's IP may use it.
+    #[must_use]
+    pub fn is_held(&self, spec: &RaftClusterSpec) -> bool {
+        let Some(singleton) = &spec.singleton else { return false };
+        singleton.files.as_ref().is_some_and(|files| {
+            files.gate_only != Some(true)
+                && ![PEER_PORT, HTTP_PORT].contains(&self.program)
+                && !self.may_serve_files(&spec.template, &singleton.container, &files.volume)
+        })
+    }
+
+    /// Whether another container than `program` may answer on the port with what it reads in `volume`. The wrapper cannot hold that.
+    pub(crate) fn may_serve_files(&self, template: &Value, program: &str, volume: &str) -> bool {
+        let is_named = |item: &Value, name: &str| item.get("name").is_some_and(|it| it == name);
+        let owner = running_containers(template).find(|container| {
+            ports_of(container).any(|port| {
+                port.container_port == i32::from(self.program)
+                    && protocol_of(port.protocol.as_deref()) == self.protocol
+            })
+        });
+        running_containers(template)
+            .filter(|container| owner.is_none_or(|owner| owner == *container) && !is_named(container, program))
+            .any(|container| list(container, "volumeMounts").any(|mount| is_named(mount, volume)))
+    }
+
     /// The sidecar's client port needs no route, and a gate would admit the clients that `spec.access` does not.
     fn is_client_port(&self) -> bool {
         (self.protocol, self.program) == ("TCP", CLIENT_PORT)
