@@ -1,11 +1,13 @@
 //! `kubectl outrigger convert`: prints a RaftCluster for a Deployment or a StatefulSet. It reads only its input.
 //!
-//! Where it would have to guess, it asks for a flag. What would lose data or drop a restriction is a *problem*, and fails the command.
+//! Where it would have to guess, it asks for a flag. What would lose data or clients, or drop a restriction, is a *problem*, and fails the command.
 //! Anything else that changes goes to standard error as a *note*.
 
 pub(super) mod adoption;
+mod identity;
 mod mesh;
 mod neighbors;
+mod pod_clients;
 mod release;
 mod services;
 mod singleton;
@@ -44,8 +46,8 @@ Examples:
   kubectl get deployment,service,pvc -l app=notes -o yaml | kubectl outrigger convert -f - >notes.yaml
   helm template notes ./chart | kubectl outrigger convert --release -n shop -f - -- /app/server >release.yaml
 
-It exits with 1 if the result would be refused, would lose data, or would drop a restriction of access. Without --release, the result is printed \
-all the same, so that you can edit it.";
+It exits with 1 if the result would be refused, would lose data or clients, or would drop a restriction of access. Without --release, the result is \
+printed all the same, so that you can edit it.";
 
 /// `kubectl outrigger convert`.
 #[derive(clap::Args, Debug, Default)]
@@ -75,6 +77,9 @@ pub(super) struct Convert {
     /// Start the program without files, instead of waiting for an import of the old ones.
     #[arg(long)]
     start_empty: bool,
+    /// No Service selects the pods, although they have ports.
+    #[arg(long)]
+    no_service: bool,
     #[command(flatten)]
     choices: Choices,
     /// `adopt` brings the files, and says so itself.
@@ -106,6 +111,12 @@ pub(super) struct Choices {
     /// The mountPath of files that the program can lose, such as a cache. It gets an emptyDir. Repeatable.
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     scratch: Vec<String>,
+    /// The host name of all pods. With --hostname= each keeps its own name, also in its variables [default: that of the old pod, if it was fixed].
+    #[arg(long, value_name = "NAME")]
+    hostname: Option<String>,
+    /// A Service whose clients can cope with the change that the refusal names, such as a headless one. Repeatable.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    accept_service: Vec<String>,
     /// The image's ENTRYPOINT, followed by its CMD unless the container has `args`. `convert` needs it if the container has no `command`.
     #[arg(last = true)]
     pub(super) command: Vec<String>,
@@ -129,7 +140,7 @@ struct Draft {
     /// The PVCs whose files are stored.
     claims: Vec<String>,
     notes: Vec<String>,
-    /// What the user must change in other objects. These are problems in a release, which is applied as it is, and otherwise notes.
+    /// What the user must change in other objects. None of it costs data or clients. These are problems in a release, which is applied as it is, and otherwise notes.
     tasks: Vec<String>,
     /// What the result would change for the worse.
     problems: Vec<String>,
@@ -216,15 +227,18 @@ fn singleton(
 ) -> Result<Singleton, String> {
     let mut objects = Vec::from_iter(all.iter().filter(|other| other.shares_namespace(source)).cloned());
     volumes::make_scratch(&mut source.value, &how.choices.scratch)?;
+    let hostname = identity::keep(source, how.choices.hostname.as_deref(), &objects)?;
     let mut draft = workload::draft(source, true)?;
     singleton::add(&mut draft, how, source, &objects)?;
-    let service = services::take(&mut draft, source, &mut objects);
+    yaml::merge(&mut draft.spec, &Map::from_iter([("singleton".to_owned(), json!({"hostname": hostname}))]));
+    let service = services::take(&mut draft, how, source, &mut objects)?;
     if how.release && service.is_some() {
         release::keep_leader_service(&mut draft);
     }
     yaml::merge(&mut draft.spec, patch);
     singleton::check_runtime(&mut draft);
     mesh::check(&mut draft, source, all);
+    pod_clients::redirect_annotation(&mut draft);
     neighbors::check(&mut draft, source, &objects);
     let name = draft.choose_name(how, source, &objects);
     let cluster = draft.named(&name, source, &objects);
@@ -239,18 +253,27 @@ fn convert_singleton(
 ) -> Result<Converted, String> {
     let Singleton { mut draft, cluster, service, objects } = singleton(how, &input.patch, &mut source, all)?;
     let name = text(&cluster, "/metadata/name").to_owned();
-    if !how.release {
-        services::note_others(&mut draft, &source, &objects);
-        draft.notes.insert(0, neighbors::next_steps(&source, service.as_ref()));
-        return Ok(draft.finish(yaml::write(&cluster), false));
-    }
     let mut replacements = services::lead_to_leader(&mut draft, &name, &source, &objects);
+    let monitors = pod_clients::redirect_monitors(&mut draft, &source, &objects);
+    if !how.release {
+        draft.notes.insert(0, neighbors::next_steps(&source, service.as_ref()));
+        let mut output = yaml::write(&cluster);
+        for Replacement { old, new } in replacements.iter().chain(&monitors) {
+            draft.notes.push(format!(
+                "the result also has the {}, which must lead to the program: replace yours",
+                title(old)
+            ));
+            output.extend(new.iter().map(|it| format!("---\n{}", yaml::write(&workload::manifest(it)))));
+        }
+        return Ok(draft.finish(output, false));
+    }
     replacements.extend(service.map(|old| Replacement { old, new: Vec::new() }));
     let mut new = vec![cluster];
     if draft.files_volume().is_some() && !how.no_rollback_guard {
         new.extend(release::guard(&name, &source, &replacements)?);
     }
     replacements.push(Replacement { old: source, new });
+    replacements.extend(monitors);
     draft.problems.extend(release::kept_by_helm(&replacements));
     Ok(draft.finish(release::write(input, &replacements)?, true))
 }
@@ -283,6 +306,8 @@ impl Convert {
             ("--size", self.choices.size.is_some()),
             ("--storage-class", self.choices.storage_class.is_some()),
             ("--scratch", !self.choices.scratch.is_empty()),
+            ("--hostname", self.choices.hostname.is_some()),
+            ("--accept-service", !self.choices.accept_service.is_empty()),
             ("a command", !self.choices.command.is_empty()),
         ];
         given.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
@@ -297,6 +322,12 @@ impl Draft {
     /// How clients reach the program; none unless files are stored.
     fn routes(&self) -> Vec<Route> {
         RaftClusterSpec::deserialize(json!(self.spec)).as_ref().map(routes).unwrap_or_default()
+    }
+
+    /// The routes whose clients must use the gate, because the cluster closes the program's own port.
+    fn closed_routes(&self) -> Vec<Route> {
+        let Ok(spec) = RaftClusterSpec::deserialize(json!(self.spec)) else { return Vec::new() };
+        routes(&spec).into_iter().filter(|route| route.gate.is_some() && !route.is_held(&spec)).collect()
     }
 
     /// Some of the cluster's own objects have its name, such as its StatefulSet. The application's may have that name too.
@@ -366,6 +397,10 @@ impl Draft {
 /// The items of the list at a JSON pointer; none if there is no list.
 pub(super) fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     value.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn items_mut<'a>(value: &'a mut Value, pointer: &str) -> std::slice::IterMut<'a, Value> {
+    value.pointer_mut(pointer).and_then(Value::as_array_mut).map(|items| items.iter_mut()).unwrap_or_default()
 }
 
 pub(super) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {

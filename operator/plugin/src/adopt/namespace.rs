@@ -43,6 +43,7 @@ pub(super) const SERVICE: Kind = kind("", "Service");
 pub(super) const STATEFUL_SET: Kind = kind("apps", "StatefulSet");
 
 const VOLSYNC: Kind = Kind { version: "v1alpha1", ..kind("volsync.backube", "ReplicationSource") };
+const POD_MONITOR: Kind = kind("monitoring.coreos.com", "PodMonitor");
 
 /// The kinds that can select the pods, mount their PVC, or have a name that the cluster needs.
 const NEIGHBORS: [Kind; 14] = [
@@ -103,7 +104,7 @@ impl Namespace<'_> {
         let mut all =
             futures::future::try_join_all(NEIGHBORS.map(|kind| self.list(kind, ""))).await?.concat();
         let groups = Discovery::new(self.client.clone())
-            .filter(&[&POLICIES.map(|(group, _)| group)[..], &[VOLSYNC.group]].concat())
+            .filter(&[&POLICIES.map(|(group, _)| group)[..], &[VOLSYNC.group, POD_MONITOR.group]].concat())
             .run()
             .await;
         for group in
@@ -111,6 +112,10 @@ impl Namespace<'_> {
         {
             if group.name() == VOLSYNC.group {
                 all.extend(self.list(VOLSYNC, "").await?);
+            }
+            if group.name() == POD_MONITOR.group && group.recommended_kind(POD_MONITOR.name).is_some() {
+                // The role `edit` does not always include them, and they guard neither data nor access.
+                all.extend(self.list(POD_MONITOR, "").await.unwrap_or_default());
             }
             for (resource, can) in group.recommended_resources() {
                 let is_policy = |(group, kind): &(&str, Option<&str>)| {

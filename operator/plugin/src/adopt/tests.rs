@@ -95,6 +95,7 @@ fn what_would_undo_the_adoption_or_lose_something_is_refused() {
         (LIVE.replace("ReadWriteOnce", "ReadWriteOncePod"), "no second pod can read"),
         (LIVE.replace("persistentVolumeClaim: {claimName: wiki}", "emptyDir: {}"), "has no PVC"),
         (LIVE.replace("subPath: db", "subPathExpr: $(A)"), "subPathExpr"),
+        (LIVE.replace("10.0.0.2", "None"), "pass --accept-service admin"),
         (with("{kind: Pod, metadata: {name: worker, labels: {app: wiki}}}"), "also selects the Pod worker"),
         (
             with("{kind: PodDisruptionBudget, metadata: {name: b}, spec: {selector: {}}}"),

@@ -40,7 +40,7 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
-hostname: "",
+        hostname: "",
         server_ca: wanted.tls.as_ref().map(|_| ""),
         settings: &settings,
     };

@@ -2,7 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Choices, Convert, Singleton, items, services, singleton, text, volumes, workload, yaml};
+use super::{
+    Choices, Convert, Singleton, items, pod_clients, services, singleton, text, title, volumes, workload,
+    yaml,
+};
 use crate::check::input::Object;
 
 /// What replaces a workload.
@@ -48,7 +51,13 @@ pub(crate) fn convert(
     let Singleton { mut draft, cluster, service, mut objects } =
         super::singleton(&how, &choices.patch()?, &mut source, &all)?;
     objects.extend(service.clone());
-    // The program's own port is closed, and only a Service with an IP can lead clients to the gate.
+    for monitor in pod_clients::redirect_monitors(&mut draft, &source, &objects) {
+        draft.problems.push(format!(
+            "the {} names a port that will be closed or renamed: remove it for now, and then name the port that begins with gate",
+            title(&monitor.old)
+        ));
+    }
+    // Only a Service with an IP can lead clients to the gate, where they wait during a handover.
     let mut with_ips = objects.clone();
     for service in with_ips
         .iter_mut()

@@ -31,7 +31,7 @@ pub(super) fn check(draft: &mut Draft, source: &Object, objects: &[Object]) {
         Vec::from_iter(selecting("NetworkPolicy", "/spec/podSelector").filter(|it| limits_egress(it)));
     let mut rules = policies.iter().flat_map(|policy| items(&policy.value, "/spec/egress"));
     if let Some(policy) = policies.first().filter(|_| !rules.any(reaches_peers)) {
-        draft.tasks.push(format!(
+        draft.problems.push(format!(
             "the {} restricts the egress of the new pods: allow DNS, and port {PEER_PORT} and the ports whose names begin with gate to the pods \
              with the label {CLUSTER_LABEL}",
             title(policy)

@@ -5,23 +5,39 @@ use outrigger_resources::cluster::validate::Route;
 use serde_json::{Map, Value, json};
 
 use super::release::Replacement;
-use super::workload::{is_selected, own_metadata};
-use super::{Draft, items, text, title};
+use super::workload::{first_pod, is_config_of, is_selected, own_metadata};
+use super::{Convert, Draft, identity, items, text, title};
 use crate::check::input::Object;
 
 /// A Service's fields that the API server fills in, or that the leader Service has.
 const IMPLIED: [&str; 7] =
     ["allocateLoadBalancerNodePorts", "clusterIP", "clusterIPs", "ipFamilies", "ports", "selector", "type"];
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
-/// Fields that clients or a load balancer may depend on to find the Service.
-const ADDRESSES: [&str; 2] = ["externalIPs", "loadBalancerIP"];
+/// Fields that make no difference to the clients of a single pod.
+const HARMLESS: [&str; 4] =
+    ["healthCheckNodePort", "sessionAffinity", "sessionAffinityConfig", "trafficDistribution"];
 
 /// Removes the workload's main Service from `objects`, and makes it the leader Service.
-pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>) -> Option<Object> {
-    objects
-        .iter()
-        .filter(|it| is_service_of(it, source))
-        .for_each(|it| check_users(draft, it, source, objects));
+pub(super) fn take(
+    draft: &mut Draft,
+    how: &Convert,
+    source: &Object,
+    objects: &mut Vec<Object>,
+) -> Result<Option<Object>, String> {
+    let own = Vec::from_iter(objects.iter().filter(|it| is_service_of(it, source)));
+    if let Some(name) =
+        how.choices.accept_service.iter().find(|name| own.iter().all(|it| it.name() != Some(name.as_str())))
+    {
+        return Err(format!(
+            "--accept-service {name}: no Service of that name selects the pods; correct or remove the flag"
+        ));
+    }
+    for service in own {
+        check_users(draft, service, source, objects);
+        if is_headless(service) {
+            ask(draft, how, service, &headless_change(service, source));
+        }
+    }
     let usable = objects.iter().enumerate().filter(|(_, object)| {
         is_service_of(object, source) && !items(&object.value, "/spec/ports").is_empty()
     });
@@ -34,12 +50,15 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
     };
     let Some((index, _)) = usable.min_by_key(|(_, it)| rank(it)) else {
         let containers = items(&source.value, "/spec/template/spec/containers");
-        // A worker has no clients.
-        if containers.iter().any(|container| !items(container, "/ports").is_empty()) {
-            draft.notes.push("the input has no Service for these pods. If there is one, add it and convert again, or it sends clients to the \
-                 standby too. Otherwise use the leader Service, which has the RaftCluster's name with -leader".to_owned());
+        // A worker has no clients. A release and an adoption have every Service that there is.
+        let has_ports = containers.iter().any(|container| !items(container, "/ports").is_empty());
+        if has_ports && (how.release || how.is_adoption || how.no_service) {
+            draft.notes.push("no Service selects these pods: clients can use the leader Service, which has the RaftCluster's name with -leader".to_owned());
+        } else if has_ports {
+            draft.problems.push("the input has no Service for these pods, and one that stays as it is would send clients to the standby too: \
+                 add it to the input, or pass --no-service if there is none".to_owned());
         }
-        return None;
+        return Ok(None);
     };
     let mut service = objects.remove(index);
     draft.notes.extend(is_headless(&service).then(|| new_ip_note(&service)));
@@ -48,20 +67,47 @@ pub(super) fn take(draft: &mut Draft, source: &Object, objects: &mut Vec<Object>
     for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
         port.retain(|field, value| field != "targetPort" || (*value != 0 && *value != ""));
     }
-    let leader = leader_service(draft, &service);
+    let leader = leader_service(draft, how, &service);
     draft.spec.insert("leaderService".to_owned(), Value::Object(leader));
     if draft.routes().iter().any(|route| route.gate.is_some()) {
         draft.notes.push("over TCP, the program sees its own pod's IP as every client's address, unless spec.leaderService has \
              externalTrafficPolicy: Local".to_owned());
     }
-    Some(service)
+    Ok(Some(service))
+}
+
+/// Only the user knows whether a change of a Service loses clients.
+fn ask(draft: &mut Draft, how: &Convert, service: &Object, change: &str) {
+    let name = service.name().unwrap_or_default();
+    if how.choices.accept_service.iter().any(|accepted| accepted == name) {
+        draft.notes.push(format!("the Service {name} {change}"));
+    } else {
+        draft.problems.push(format!(
+            "the Service {name} {change}: pass --accept-service {name} if none of its clients depends on that, and otherwise change them first"
+        ));
+    }
+}
+
+fn headless_change(service: &Object, source: &Object) -> String {
+    let pod = identity::host(source).filter(|(_, subdomain)| service.name() == Some(*subdomain));
+    match pod {
+        Some((host, subdomain)) => {
+            format!("is headless, and other pods could no longer resolve {host}.{subdomain}")
+        }
+        None => {
+            "is headless, and a pod's address that it has given out stops answering at a failover".to_owned()
+        }
+    }
+}
+
+/// The API server has filled in the fields of an object that was read from it.
+fn is_live(object: &Object) -> bool {
+    object.value.pointer("/metadata/uid").is_some()
 }
 
 pub(super) fn new_ip_note(headless: &Object) -> String {
     let name = headless.name().unwrap_or_default();
-    format!(
-        "the headless Service {name} gets an IP, and its pod loses its DNS name: clients must use {name} itself"
-    )
+    format!("the headless Service {name} gets an IP")
 }
 
 /// A Service will lead only to the new program, whose pods have other names.
@@ -74,42 +120,33 @@ fn check_users(draft: &mut Draft, service: &Object, source: &Object, objects: &[
             title(other)
         ));
     }
-    let pod = format!("{}-0.{name}", source.name().unwrap_or_default());
-    let users =
-        objects.iter().filter(|it| is_workload(it) || matches!(it.kind(), Some("ConfigMap" | "CronJob")));
+    let pod = format!("{}.{name}", first_pod(&source.value).0);
+    // The name still resolves in the program's own pods.
+    let users = objects.iter().filter(|it| {
+        (is_workload(it) || matches!(it.kind(), Some("ConfigMap" | "CronJob"))) && !is_config_of(source, it)
+    });
     for user in users.filter(|it| is_headless(service) && it.value.to_string().contains(&pod)) {
-        draft.tasks.push(format!(
+        draft.problems.push(format!(
             "the {} has the address {pod}, which will not exist: write the name of the leader Service",
             title(user)
         ));
     }
 }
 
-/// Names the other Services, for a user who edits them.
-pub(super) fn note_others(draft: &mut Draft, source: &Object, objects: &[Object]) {
-    for name in objects.iter().filter(|object| is_service_of(object, source)).filter_map(Object::name) {
-        draft.notes.push(format!(
-            "the Service {name} also selects the standby, where the program does not run: remove it, add the ports that you need to \
-             spec.leaderService under unique names, and send its clients and Ingresses there"
-        ));
-    }
-}
-
-/// Changes the other Services of a release, so that they select only the leader of the RaftCluster `cluster`.
+/// Changes the other Services, so that they select only the leader of the RaftCluster `cluster`.
 pub(super) fn lead_to_leader(
     draft: &mut Draft,
     cluster: &str,
     source: &Object,
     objects: &[Object],
 ) -> Vec<Replacement> {
-    let routes = draft.routes();
+    let (routes, closed) = (draft.routes(), draft.closed_routes());
     let mut replacements = Vec::new();
     for old in objects.iter().filter(|object| is_service_of(object, source)) {
         let (name, mut new) = (old.name().unwrap_or_default(), old.value.clone());
         if let Some(selector) = new.pointer_mut("/spec/selector") {
             *selector = json!({LEADER_LABEL: cluster});
         }
-        // The cluster's NetworkPolicy closes the program's own port if the leader Service has a route to it.
         for port in new.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
             let Some(route) = routes.iter().find(|route| is_target(route, port)) else {
                 if !routes.is_empty() && !is_headless(old) && ["", "TCP"].contains(&text(port, "/protocol")) {
@@ -121,11 +158,13 @@ pub(super) fn lead_to_leader(
                 }
                 continue;
             };
+            // Its clients connect to the pod's IP, at the port that they have always used.
             if route.gate.is_some() && is_headless(old) {
-                draft.notes.push(format!(
-                    "the headless Service {name} leads to the program's port {}, which the cluster closes, so its clients will fail: send them to the leader Service",
+                draft.problems.extend(closed.contains(route).then(|| format!(
+                    "the headless Service {name} leads to the port {}, which the cluster closes because only its gate can wait for the files: \
+                     give that Service a cluster IP, or remove the port from it",
                     route.program
-                ));
+                )));
                 continue;
             }
             if route.gate.is_some() && text(&old.value, "/spec/externalTrafficPolicy") == "Local" {
@@ -164,7 +203,7 @@ fn is_service_of(object: &Object, source: &Object) -> bool {
         && is_selected(selector.map(|labels| json!({"matchLabels": labels})).as_ref(), source)
 }
 
-fn leader_service(draft: &mut Draft, service: &Object) -> Map<String, Value> {
+fn leader_service(draft: &mut Draft, how: &Convert, service: &Object) -> Map<String, Value> {
     let has_ranges =
         service.value.pointer("/metadata/annotations").is_some_and(|all| all.get(SOURCE_RANGES).is_some());
     let name = service.name().unwrap_or_default();
@@ -176,7 +215,8 @@ fn leader_service(draft: &mut Draft, service: &Object) -> Map<String, Value> {
     );
     for (field, value) in service.value.get("spec").and_then(Value::as_object).into_iter().flatten() {
         let is_default = ["None", "Cluster", "SingleStack", ""].iter().any(|default| value == default)
-            || *value == json!([]);
+            || *value == json!([])
+            || value == false;
         if matches!(field.as_str(), "ports" | "type") || (field == "externalTrafficPolicy" && !is_default) {
             leader.insert(field.clone(), value.clone());
         } else if field == "loadBalancerSourceRanges" && !is_default && !has_ranges {
@@ -189,15 +229,19 @@ fn leader_service(draft: &mut Draft, service: &Object) -> Map<String, Value> {
                 "the leader Service has no loadBalancerClass, so {name} would get the default load balancer, which may be public: use the \
                  type ClusterIP behind an Ingress"
             ));
-        } else if ADDRESSES.contains(&field.as_str()) && !is_default {
-            draft.tasks.push(format!(
-                "the leader Service has no {field}, so {name} would lose the address {value}: remove the field, and request the address with \
-                 your load balancer's annotation"
-            ));
-        } else if !IMPLIED.contains(&field.as_str()) && !is_default {
+        } else if field == "clusterIP" && !is_default && !how.is_adoption && !is_live(service) {
+            ask(draft, how, service, &format!("would lose its fixed clusterIP {value}"));
+        } else if HARMLESS.contains(&field.as_str()) && !is_default {
             draft.notes.push(format!(
                 "spec.{field} of the Service {name} is dropped, because the leader Service has no such field"
             ));
+        } else if !IMPLIED.contains(&field.as_str()) && !is_default {
+            ask(
+                draft,
+                how,
+                service,
+                &format!("would lose spec.{field} ({value}), because the leader Service has no such field"),
+            );
         }
     }
     leader

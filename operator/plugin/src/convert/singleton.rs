@@ -64,10 +64,11 @@ pub(super) fn add(
             stored.iter().filter_map(|volume| storage::claim_name(&source.value, volume)).collect();
         let files_bytes = storage::keep(draft, how, source, others, &stored);
         sizes::fit(draft, index, volume, files_bytes);
-    } else if !how.no_files {
-        draft.notes.push("no files are stored, because the container has no persistent volume: name an emptyDir with --files to keep its files".to_owned());
+    } else if !how.no_files && !how.is_adoption {
+        draft.problems.push(volumes::nothing_stored(&source.value, container));
     }
-    volumes::check_others(draft, how, source, others, &stored);
+    let per_pod = volumes::check_others(draft, how, source, others, &stored);
+    singleton.extend((!per_pod.is_empty()).then(|| ("perPodVolumes".to_owned(), json!(per_pod))));
     draft.spec.insert("singleton".to_owned(), Value::Object(singleton));
     draft.spec.insert("access".to_owned(), json!({"scope": "Pod"}));
     Ok(())

@@ -4,7 +4,7 @@ use outrigger_resources::cluster::build::INSTANCE_LABEL;
 use outrigger_settings::files::MAX_BYTES;
 use serde_json::{Map, Value, json};
 
-use super::workload::{deletes_claims, own_metadata, pod_volume};
+use super::workload::{deletes_claims, first_pod, own_metadata, pod_volume};
 use super::{Choices, Convert, Draft, items, sizes, text, title, yaml};
 use crate::check::input::Object;
 
@@ -75,8 +75,7 @@ fn template<'a>(workload: &'a Value, volume: &str) -> Option<&'a Value> {
 
 pub(super) fn claim_name(workload: &Value, volume: &str) -> Option<String> {
     if template(workload, volume).is_some() {
-        let ordinal = workload.pointer("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
-        return Some(format!("{volume}-{}-{ordinal}", text(workload, "/metadata/name")));
+        return Some(format!("{volume}-{}", first_pod(workload).0));
     }
     Some(pod_volume(workload, volume).pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned())
 }

@@ -1,5 +1,7 @@
 //! Manifests in, a RaftCluster and notes out.
 
+mod clients;
+mod identity;
 mod mesh;
 mod release;
 mod volumes;
@@ -12,7 +14,7 @@ use super::*;
 const APP: &str = r#"
 apiVersion: v1
 kind: Service
-metadata: {name: notes, annotations: {meta.helm.sh/release-name: notes, team: a}}
+metadata: {name: notes, uid: s, annotations: {meta.helm.sh/release-name: notes, team: a}}
 spec:
   selector: {app: notes}
   clusterIP: 10.0.0.7
@@ -46,7 +48,7 @@ status: {replicas: 1}
 ---
 {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: own}, spec: {selector: {matchLabels: {app: notes}}}}
 ---
-{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: own}, spec: {podSelector: {}, policyTypes: [Egress]}}
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: own}, spec: {podSelector: {}, egress: [{}]}}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -175,7 +177,6 @@ fn a_deployment_becomes_a_singleton_with_its_files_and_its_service() {
         "spec.sessionAffinity",
         "its own pod's IP",
         "PodDisruptionBudget own",
-        "NetworkPolicy own restricts the egress",
     ];
     has_notes(&converted, &notes);
     let Outcome { cluster, .. } = converted;
@@ -249,7 +250,7 @@ fn a_stateful_set_keeps_its_name_and_pvcs_unless_it_becomes_a_singleton() {
     );
     assert!(spec["singleton"].is_null() && spec["volumeClaimTemplates"][0]["status"].is_null());
 
-    let converted = run(SET, "--singleton --start-empty").unwrap();
+    let converted = run(SET, "--singleton --start-empty --no-service").unwrap();
     has_notes(
         &converted,
         &[
@@ -288,6 +289,8 @@ fn the_program_waits_for_the_files_of_every_kind_of_volume_that_outlasts_a_pod()
         "{:?}",
         converted.notes
     );
+    assert_eq!(converted.problems, [""; 0]);
+    assert_eq!(converted.cluster["spec"]["singleton"]["perPodVolumes"], json!(["data"]));
 }
 
 #[test]
@@ -305,7 +308,7 @@ fn what_a_live_object_has_gathered_does_not_reach_the_new_cluster() {
             "sessionAffinity: ClientIP",
             "loadBalancerSourceRanges: [10.0.0.0/8]\n  ipFamilyPolicy: RequireDualStack",
         );
-    let Outcome { cluster, notes, problems, .. } = run(&live, "-- a").unwrap();
+    let Outcome { cluster, notes, problems, .. } = run(&live, "--accept-service notes -- a").unwrap();
     assert_eq!(problems, [""; 0]);
     assert_eq!(cluster["metadata"]["labels"], json!({"app": "notes"}));
     assert_eq!(cluster["spec"]["leaderService"]["ports"], json!([{"name": "http", "port": 8090}]));

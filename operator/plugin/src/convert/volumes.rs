@@ -5,13 +5,14 @@ use std::path::Path;
 use serde_json::{Map, Value, json};
 
 use super::workload::pod_volume;
-use super::{Convert, Draft, items, storage, text, yaml};
+use super::{Convert, Draft, items, items_mut, storage, text, yaml};
 use crate::check::input::Object;
 
 /// The kinds of volumes whose files end with the pod, or that no program writes.
 const TEMPORARY: [&str; 8] =
     ["configMap", "downwardAPI", "emptyDir", "ephemeral", "gitRepo", "image", "projected", "secret"];
-const CONTAINERS: [&str; 2] = ["/spec/template/spec/initContainers", "/spec/template/spec/containers"];
+pub(super) const CONTAINERS: [&str; 2] =
+    ["/spec/template/spec/initContainers", "/spec/template/spec/containers"];
 const VOLUMES: &str = "/spec/template/spec/volumes";
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
@@ -191,15 +192,31 @@ fn is_shared(claim: &Value) -> bool {
     items(claim, "/spec/accessModes").iter().any(|it| text(it, "").ends_with("Many"))
 }
 
-/// Checks the persistent volumes that are not stored.
-pub(super) fn check_others(
+/// Why a singleton without files needs the user's word. Many charts keep their data in an emptyDir unless they are told otherwise.
+pub(super) fn nothing_stored(workload: &Value, container: &Value) -> String {
+    let is_temporary =
+        |volume: &&Value| ["emptyDir", "ephemeral"].iter().any(|kind| volume.get(kind).is_some());
+    let temporary = items(workload, VOLUMES).iter().filter(is_temporary).map(|volume| text(volume, "/name"));
+    let remedy = match Vec::from_iter(temporary.filter(|volume| writes(container, volume))).as_slice() {
+        [] => "mount an emptyDir at its data, and name that with --files".to_owned(),
+        volumes => format!("pass --files with the volume that has its data ({})", volumes.join(" or ")),
+    };
+    format!(
+        "the container {} has no persistent volume, so each failover would lose what it writes: {remedy}, or pass --no-files if it keeps \
+         nothing",
+        text(container, "/name")
+    )
+}
+
+/// Checks the persistent volumes that are not stored. Returns the hostPaths that `--no-files` leaves to each pod.
+pub(super) fn check_others<'a>(
     draft: &mut Draft,
     how: &Convert,
-    source: &Object,
+    source: &'a Object,
     others: &[Object],
     stored: &[&str],
-) {
-    let workload = &source.value;
+) -> Vec<&'a str> {
+    let (workload, mut per_pod) = (&source.value, Vec::new());
     for volume in persistent(workload).into_iter().filter(|volume| !stored.contains(volume)) {
         let found = pod_volume(workload, volume);
         let mut mounts = containers(workload).flat_map(|container| mounts(container, volume));
@@ -211,6 +228,7 @@ pub(super) fn check_others(
                 "each pod gets a new, empty PVC for the volume {volume}, whose files do not follow a failover: {remedy}"
             )
         } else if found.get("hostPath").is_some() {
+            per_pod.extend(how.no_files.then_some(volume));
             format!(
                 "each pod sees its own node's files in the volume {volume}, so they do not follow a failover: mount it readOnly, {remedy}"
             )
@@ -229,6 +247,7 @@ pub(super) fn check_others(
         };
         if how.no_files { draft.notes.push(lost) } else { draft.problems.push(lost) }
     }
+    per_pod
 }
 
 /// Removes the volumes or claim templates `old` from a workload's or a RaftCluster's spec, and adds the volume `new`.
@@ -258,8 +277,4 @@ fn sub_path(mount: &Value) -> &str {
         .map(|field| text(mount, field))
         .find(|it| !it.is_empty())
         .unwrap_or_default()
-}
-
-fn items_mut<'a>(value: &'a mut Value, pointer: &str) -> std::slice::IterMut<'a, Value> {
-    value.pointer_mut(pointer).and_then(Value::as_array_mut).map(|items| items.iter_mut()).unwrap_or_default()
 }

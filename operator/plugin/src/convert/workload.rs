@@ -1,5 +1,7 @@
 //! The fields that a RaftCluster shares with a Deployment or a StatefulSet.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize as _;
@@ -58,12 +60,41 @@ fn replicas(source: &Object) -> i64 {
 
 /// Whether a label selector matches the workload's pods.
 pub(super) fn is_selected(selector: Option<&Value>, source: &Object) -> bool {
-    let labels = source
-        .value
-        .pointer("/spec/template/metadata/labels")
-        .and_then(|labels| <_>::deserialize(labels).ok());
+    let labels = source.value.pointer("/spec/template/metadata/labels");
+    let mut labels =
+        labels.and_then(|labels| BTreeMap::<String, String>::deserialize(labels).ok()).unwrap_or_default();
+    labels.extend(pod_labels(source).into_iter().map(|(key, value)| (key.to_owned(), value)));
     let selector = selector.and_then(|it| Selector::try_from(LabelSelector::deserialize(it).ok()?).ok());
-    selector.is_some_and(|selector| selector.matches(&labels.unwrap_or_default()))
+    selector.is_some_and(|selector| selector.matches(&labels))
+}
+
+/// The name and the ordinal of a StatefulSet's first pod.
+pub(super) fn first_pod(workload: &Value) -> (String, u64) {
+    let ordinal = workload.pointer("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
+    (format!("{}-{ordinal}", text(workload, "/metadata/name")), ordinal)
+}
+
+/// The labels that Kubernetes adds to that pod; none for a Deployment.
+pub(super) fn pod_labels(source: &Object) -> Vec<(&'static str, String)> {
+    if source.kind() != Some("StatefulSet") {
+        return Vec::new();
+    }
+    let (name, ordinal) = first_pod(&source.value);
+    vec![("statefulset.kubernetes.io/pod-name", name), ("apps.kubernetes.io/pod-index", ordinal.to_string())]
+}
+
+/// Whether the workload's pods may read this ConfigMap.
+pub(super) fn is_config_of(source: &Object, other: &Object) -> bool {
+    let template = source.value.pointer("/spec/template/spec").unwrap_or(&Value::Null);
+    other.kind() == Some("ConfigMap") && other.name().is_some_and(|name| names_config_map(template, name))
+}
+
+fn names_config_map(value: &Value, name: &str) -> bool {
+    let mut inner = value.as_object().into_iter().flat_map(Map::values).chain(items(value, ""));
+    ["/configMap/name", "/configMapRef/name", "/configMapKeyRef/name"]
+        .iter()
+        .any(|field| text(value, field) == name)
+        || inner.any(|inner| names_config_map(inner, name))
 }
 
 /// The pod's volume of this name; null for a claim template.
@@ -186,6 +217,16 @@ fn dropped(field: &str, value: &Value, is_singleton: bool) -> Option<&'static st
             .then_some("the PVCs are retained, so that you can go back; set it again afterwards"),
         _ => Some("a RaftCluster has no such field"),
     }
+}
+
+/// An object without what a live one has gathered.
+pub(super) fn manifest(object: &Value) -> Value {
+    let mut metadata = own_metadata(object);
+    for field in ["name", "namespace"] {
+        metadata
+            .extend(object.pointer(&format!("/metadata/{field}")).map(|it| (field.to_owned(), it.clone())));
+    }
+    json!({"apiVersion": object.get("apiVersion"), "kind": object.get("kind"), "metadata": metadata, "spec": object.get("spec")})
 }
 
 /// An object's labels and annotations.

@@ -20,10 +20,11 @@ pub fn choose(cluster: &RaftCluster, set: Option<&StatefulSet>) -> Option<String
         return spec.hostname.clone();
     }
     let template = set.and_then(|set| Some(&set.spec.as_ref()?.template));
-    let live = template.filter(|it| it.spec.iter().flat_map(|pod| &pod.containers).any(has_files)).map(|it| {
-        let annotations = it.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-        annotations.and_then(|all| all.get(ANNOTATION)).cloned().unwrap_or_default()
-    });
+    let live =
+        template.filter(|it| it.spec.iter().flat_map(|pod| &pod.containers).any(has_files)).map(|it| {
+            let annotations = it.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
+            annotations.and_then(|all| all.get(ANNOTATION)).cloned().unwrap_or_default()
+        });
     let recorded = || {
         let status = cluster.status.as_ref()?.singleton.as_ref()?;
         status.files_owner.as_ref().map(|_| status.hostname.clone().unwrap_or_default())

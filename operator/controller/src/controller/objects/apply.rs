@@ -454,7 +454,8 @@ mod tests {
             (json!({hostname::ANNOTATION: "a-0"}), "typo", false),
             (json!({}), hostname::FIELD, false),
         ] {
-            let template = json!({"metadata": {"annotations": annotations}, "spec": {hostname::FIELD: "a-0"}});
+            let template =
+                json!({"metadata": {"annotations": annotations}, "spec": {hostname::FIELD: "a-0"}});
             let mut set = json!({"spec": {"template": template}});
             assert_eq!(drop_unknown_hostname(&mut set, &unknown(field)), is_dropped, "{annotations} {field}");
             assert_eq!(set["spec"]["template"]["spec"][hostname::FIELD].is_null(), is_dropped);

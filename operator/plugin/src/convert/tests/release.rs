@@ -8,7 +8,7 @@ fn kinds(outcome: &Outcome) -> Vec<&str> {
     outcome.objects.iter().map(|object| text(object, "/kind")).collect()
 }
 
-fn service(name: &str, fields: &str) -> String {
+pub(super) fn service(name: &str, fields: &str) -> String {
     format!(
         "---\n{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: wiki}}, {fields}}}}}\n"
     )
@@ -74,7 +74,7 @@ fn no_other_service_leads_to_the_standby_or_past_the_gate() {
     let manifests =
         [&service("a-pods", &format!("clusterIP: None, {ports}")), "---", WIKI, &service("more", ports)]
             .concat();
-    let outcome = run(&manifests, RELEASE).unwrap();
+    let outcome = run(&manifests, &format!("{RELEASE} --accept-service a-pods")).unwrap();
     assert_eq!(outcome.problems, [""; 0]);
     let services = outcome.objects.iter().filter(|object| object["kind"] == "Service");
     let targets = services.map(|service| {
@@ -85,7 +85,10 @@ fn no_other_service_leads_to_the_standby_or_past_the_gate() {
     let local = service("public", &format!("type: NodePort, externalTrafficPolicy: Local, {ports}"));
     is_refused(&format!("{WIKI}{local}"), RELEASE, "public would lose its clients' addresses");
     let headless = WIKI.replace("spec: {selector", "spec: {clusterIP: None, selector");
-    assert_eq!(spec_of(&headless, RELEASE)["leaderService"]["name"], "wiki");
+    assert_eq!(
+        spec_of(&headless, &format!("{RELEASE} --accept-service wiki"))["leaderService"]["name"],
+        "wiki"
+    );
 }
 
 #[test]
@@ -101,12 +104,13 @@ fn what_needs_an_edit_fails_a_release() {
             other("HorizontalPodAutoscaler", "{maxReplicas: 1, scaleTargetRef: {name: wiki}}"),
             "scales the old workload",
         ),
-        (egress("{ports: [{port: 53}]}"), "restricts the egress"),
-        (WIKI.replace("spec: {selector", "spec: {loadBalancerIP: 192.0.2.1, selector"), "lose the address"),
         (WIKI.replace("kind: Deployment\nmetadata: {", kept), "Helm would keep the Deployment wiki"),
     ] {
         is_refused(&manifests, RELEASE, expected);
         assert_eq!(run(&manifests, "").unwrap().problems, [""; 0]);
+    }
+    for flags in ["", RELEASE] {
+        is_refused(&egress("{ports: [{port: 53}]}"), flags, "restricts the egress");
     }
     for rule in ["{}", "{ports: [{port: 53}, {port: 2380}]}"] {
         assert_eq!(run(&egress(rule), RELEASE).unwrap().problems, [""; 0]);

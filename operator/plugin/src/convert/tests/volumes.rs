@@ -30,7 +30,7 @@ fn the_members_volumes_have_the_class_and_the_annotations_of_the_pvc() {
         json!({"storageClassName": "safe", "size": "5Gi"})
     );
     let set = SET.replace(MODES, "storageClassName: fast").replace("Delete}", "Retain}");
-    assert_eq!(spec_of(&set, "--singleton")["storage"]["storageClassName"], "fast");
+    assert_eq!(spec_of(&set, "--singleton --no-service")["storage"]["storageClassName"], "fast");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_second_directory_is_stored_too_unless_the_program_can_lose_it() {
     let set =
         SET.replace("Delete}", "Retain}").replace("/d}]", "/d}, {name: wal, mountPath: /wal, subPath: w}]")
             + "    - {metadata: {name: wal}, spec: {resources: {requests: {storage: 9Gi}}}}";
-    let merged = spec_of(&set, "--singleton");
+    let merged = spec_of(&set, "--singleton --no-service");
     assert_eq!(
         merged["template"]["spec"]["containers"][0]["volumeMounts"],
         json!([{"name": "data", "mountPath": "/d", "subPath": "data"}, {"name": "data", "mountPath": "/wal", "subPath": "wal/w"}])
@@ -154,7 +154,7 @@ fn a_second_directory_is_stored_too_unless_the_program_can_lose_it() {
     is_refused(&set.replace(MODES, "storageClassName: fast"), "--singleton", "different StorageClasses");
     is_refused(&set.replace("9Gi", "25Gi"), "--singleton", "larger than 25Gi together");
     is_refused(&set, "--singleton --files data", "new, empty PVC for the volume wal");
-    assert!(spec_of(&set, "--singleton --scratch /wal")["volumeClaimTemplates"].is_null());
+    assert!(spec_of(&set, "--singleton --no-service --scratch /wal")["volumeClaimTemplates"].is_null());
 
     let host = WIKI
         .replace(MOUNT, &format!("{MOUNT}, {{name: host, mountPath: /h}}"))
@@ -218,4 +218,17 @@ fn other_users_of_the_pvc_and_of_the_services_lose_nothing_silently() {
     let annotated = two
         .replace("metadata: {labels", "metadata: {annotations: {backup.velero.io/backup-volumes: m}, labels");
     is_refused(&annotated, "", "m and data become one");
+}
+
+#[test]
+fn a_singleton_stores_nothing_only_on_request() {
+    let temporary = WIKI.replace("persistentVolumeClaim: {claimName: wiki}", "emptyDir: {}");
+    for flags in ["", "--release -n shop"] {
+        is_refused(&temporary, flags, "pass --files with the volume that has its data (data)");
+        is_refused(&temporary.replace(MOUNT, ""), flags, "mount an emptyDir at its data");
+        assert!(spec_of(&temporary, &format!("{flags} --no-files"))["singleton"]["files"].is_null());
+    }
+    let flags = "--singleton --no-service --no-files";
+    is_refused(SET, flags, "each pod has its own volume \"data\"");
+    assert_eq!(run_with(SET, flags, "{singleton: {perPodVolumes: [data]}}").unwrap().problems, [""; 0]);
 }

@@ -77,7 +77,7 @@ fn changed(
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
-hostname: "",
+        hostname: "",
         server_ca: None,
         settings: &settings,
     };

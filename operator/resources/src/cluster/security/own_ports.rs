@@ -15,7 +15,8 @@ use crate::crd::RaftClusterSpec;
 /// The rule that admits everyone to those ports. Its list is never empty, which would open every port.
 pub(super) fn rule(spec: &RaftClusterSpec, workload: &Workload<'_>) -> Option<NetworkPolicyIngressRule> {
     let volume = &spec.singleton.as_ref()?.files.as_ref()?.volume;
-    let is_safe = |route: &Route| route.is_held(spec) && workload.pod_specs().all(|pod| holds(pod, route, volume));
+    let is_safe =
+        |route: &Route| route.is_held(spec) && workload.pod_specs().all(|pod| holds(pod, route, volume));
     // A direct route is open by its name already.
     let safe = routes(spec).into_iter().filter(|route| route.gate.is_some() && is_safe(route));
     let ports = Vec::from_iter(safe.map(|route| NetworkPolicyPort {
@@ -33,5 +34,6 @@ fn holds(pod: &PodSpec, route: &Route, volume: &str) -> bool {
     // The init containers that run before each run of the program are among the containers, and have ended when it starts.
     let mut pod = pod.clone();
     pod.containers.retain(|it| !it.command.iter().flatten().take(3).eq(guest_command().into_iter().take(3)));
-    !flags.any(|flag| flag == "--gate-only") && !route.may_serve_files(&json!({"spec": pod}), &program.name, volume)
+    !flags.any(|flag| flag == "--gate-only")
+        && !route.may_serve_files(&json!({"spec": pod}), &program.name, volume)
 }

@@ -98,7 +98,7 @@ impl World {
             exposure: posture.exposure,
             gate_rules: &posture.gate_rules,
             files_owner: "",
-hostname: "",
+            hostname: "",
             server_ca: None,
             settings: &self.settings,
         });

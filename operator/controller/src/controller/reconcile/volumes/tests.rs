@@ -56,7 +56,7 @@ fn running() -> FakeApi {
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
-hostname: "",
+        hostname: "",
         server_ca: None,
         settings: &settings,
     })

@@ -16,7 +16,10 @@ fn the_programs_pods_share_a_host_name_unless_their_template_decides_it() {
         })
     };
     let children = named(&spec);
-    assert_eq!([&pod(&children)["spec"][FIELD], &pod(&children)["metadata"]["annotations"][ANNOTATION]], ["queue-0"; 2]);
+    assert_eq!(
+        [&pod(&children)["spec"][FIELD], &pod(&children)["metadata"]["annotations"][ANNOTATION]],
+        ["queue-0"; 2]
+    );
     spec["template"]["spec"]["setHostnameAsFQDN"] = json!(true);
     assert!(pod(&named(&spec))["spec"][FIELD].is_null());
     spec["singleton"]["hostname"] = json!("queue-0");

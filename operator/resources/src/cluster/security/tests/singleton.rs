@@ -18,7 +18,8 @@ fn mounts(volume: &str) -> Value {
 }
 
 fn add_init_container(spec: &mut Value) {
-    spec["template"]["spec"]["initContainers"] = json!([{"name": "seed", "command": ["cp"], "volumeMounts": mounts("v")}]);
+    spec["template"]["spec"]["initContainers"] =
+        json!([{"name": "seed", "command": ["cp"], "volumeMounts": mounts("v")}]);
 }
 
 fn add_reader(spec: &mut Value) {
@@ -30,7 +31,9 @@ fn is_open(world: &World, port: i64) -> bool {
     let rules = json!(world.generated.as_ref().unwrap().spec.as_ref().unwrap().ingress);
     let open = rules.as_array().unwrap().iter().filter(|rule| rule["from"].is_null());
     open.flat_map(|rule| rule["ports"].as_array().unwrap()).filter(|it| it["protocol"] == "TCP").any(|it| {
-        it["port"].as_i64().is_some_and(|first| (first..=it["endPort"].as_i64().unwrap_or(first)).contains(&port))
+        it["port"]
+            .as_i64()
+            .is_some_and(|first| (first..=it["endPort"].as_i64().unwrap_or(first)).contains(&port))
     })
 }
 
@@ -129,7 +132,8 @@ fn the_host_name_changes_only_if_the_spec_names_another() {
     world.apply();
     assert_eq!(chosen(&world).unwrap(), "");
     let template = &mut world.set.as_mut().unwrap().spec.as_mut().unwrap().template;
-    template.metadata.as_mut().unwrap().annotations = Some([(hostname::ANNOTATION.into(), "old".into())].into());
+    template.metadata.as_mut().unwrap().annotations =
+        Some([(hostname::ANNOTATION.into(), "old".into())].into());
     assert_eq!(chosen(&world).unwrap(), "old");
     world.set = None;
     for (recorded, expected) in [(Value::Null, ""), (json!("old"), "old")] {

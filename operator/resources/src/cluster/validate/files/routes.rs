@@ -56,7 +56,9 @@ impl Route {
             })
         });
         running_containers(template)
-            .filter(|container| owner.is_none_or(|owner| owner == *container) && !is_named(container, program))
+            .filter(|container| {
+                owner.is_none_or(|owner| owner == *container) && !is_named(container, program)
+            })
             .any(|container| list(container, "volumeMounts").any(|mount| is_named(mount, volume)))
     }
 
