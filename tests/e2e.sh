@@ -136,6 +136,10 @@ else
     django=$(bash tests/e2e/django-image.sh "$bin/outrigger")
     tests/cluster/load-image "$django" >/dev/null
   fi
+  if runs singleton-rabbitmq; then
+    rabbitmq=$(bash tests/e2e/rabbitmq-image.sh "$bin/outrigger")
+    tests/cluster/load-image "$rabbitmq" >/dev/null
+  fi
   if runs singleton-programs; then
     programs=$(bash tests/e2e/programs-image.sh "$bin/outrigger")
     tests/cluster/load-image "$programs" >/dev/null

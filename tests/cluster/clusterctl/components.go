@@ -63,6 +63,7 @@ func (c cluster) apiServer() component {
 		"--authorization-mode=Node,RBAC",
 		"--enable-admission-plugins=NodeRestriction",
 		"--allow-privileged=true",
+		featureGates,
 		"--client-ca-file=" + c.certificate("ca"),
 		"--requestheader-client-ca-file=" + c.certificate(frontProxyAuthority),
 		"--requestheader-username-headers=X-Remote-User",
@@ -122,6 +123,9 @@ func (c cluster) runtime(n node) component {
 		c.built("containerd", "containerd"), "--config", config}}}
 }
 
+// featureGates turns on what Kubernetes has by default from 1.35, so that the scenarios see the same in both of its builds.
+const featureGates = "--feature-gates=HostnameOverride=true"
+
 // privateDevicePlugins runs a kubelet with its own /var/lib/kubelet. The device plugin socket is there whatever
 // --root-dir says, and kubelets that start together race for it. All other mounts stay shared with containerd.
 const privateDevicePlugins = `mount --make-slave /var/lib && mkdir -p /var/lib/kubelet && ` +
@@ -138,6 +142,7 @@ func (c cluster) agents(n node) []component {
 			"--kubeconfig=" + c.kubeconfig("kubelet."+n.name),
 			"--root-dir=" + c.path(n.name, "kubelet"),
 			"--hostname-override=" + n.name,
+			featureGates,
 			"--node-ip=" + n.address}}},
 		{health: "http://127.0.0.1:10256/healthz", process: process{name: "kube-proxy." + n.name, within: n.name, files: []string{proxy}, args: []string{
 			c.built("kubernetes", "kube-proxy"), "--config=" + proxy, "--hostname-override=" + n.name}}},

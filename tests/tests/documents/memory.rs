@@ -55,7 +55,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         exposure: Exposure::default(),
         gate_rules: &[],
         files_owner: "",
-hostname: "",
+        hostname: "",
         server_ca: None,
         settings: &settings,
     });

@@ -53,6 +53,7 @@ mod singleton_files;
 mod singleton_habits;
 mod singleton_helm;
 mod singleton_programs;
+mod singleton_rabbitmq;
 mod singleton_rollouts;
 mod singleton_status;
 mod singleton_upgrade;
@@ -258,6 +259,13 @@ pub(crate) const ALL: &[Scenario] = &[
         330,
         Alone("uses up CPU limits"),
         "nginx, a busy JVM and a program that changes its user never run twice under a CPU limit"
+    ),
+    scenario!(
+        singleton_rabbitmq,
+        "singleton-rabbitmq",
+        150,
+        Shared,
+        "RabbitMQ from a StatefulSet keeps its confirmed messages through an adoption and a crash, and its pod's IP answers"
     ),
     scenario!(
         singleton_rollouts,

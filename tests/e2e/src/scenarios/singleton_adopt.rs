@@ -77,7 +77,7 @@ pub(super) fn adopt(world: &World, kubectl: &Kubectl, arguments: &[&str]) -> Com
     command
 }
 
-async fn succeed(world: &World, kubectl: &Kubectl, arguments: &[&str]) -> Result<()> {
+pub(super) async fn succeed(world: &World, kubectl: &Kubectl, arguments: &[&str]) -> Result<()> {
     let done = adopt(world, kubectl, arguments).output().await?;
     ensure!(
         done.status.success(),
@@ -134,7 +134,7 @@ async fn redis(world: &World, kubectl: &Kubectl) -> Result<()> {
     kubectl.apply(include_str!("singleton_adopt/redis.yaml")).await?;
     kubectl.run(&["rollout", "status", "statefulset/cache"]).await?;
     is_answer("set a 1", "OK").await?;
-    succeed(world, kubectl, &["sts/cache"]).await?;
+    succeed(world, kubectl, &["sts/cache", "--accept-service=cache,cache-pods"]).await?;
     is_answer("set b 2", "OK").await?;
     let pod = active_pod(&cluster).await?;
     kubectl.run(&["delete", "pod", &pod]).await?;

@@ -25,7 +25,7 @@ const SCRIPT: &str = r#"#!/busybox sh
 set -e
 printf 'Content-Type: text/plain\r\n\r\n'
 if [ -n "$QUERY_STRING" ]; then echo "$QUERY_STRING" >>/data/rows; else /busybox cat /data/rows; fi
-/busybox hostname
+echo "$OUTRIGGER_POD_NAME"
 "#;
 const PODS: [&str; 2] = ["journal-0", "journal-1"];
 /// A connection to the cut node gets no response.

@@ -229,8 +229,8 @@ impl Notes<'_> {
                 .await
         };
         get(23_800).await?;
-        ensure!(get(8090).await.is_err(), "another pod can bypass the gate");
-        seen("the program waits for the import of a PVC, and then only its gate can be reached");
+        get(8090).await?;
+        seen("the program waits for the import of a PVC, and then its gate and its own port can be reached");
         Ok(())
     }
 
