@@ -14,7 +14,9 @@ const ENDPOINTS: &str = "/spec/podMetricsEndpoints";
 pub(super) fn redirect_annotation(draft: &mut Draft) {
     for route in draft.closed_routes() {
         let port = draft.spec.get_mut("template").and_then(|template| template.pointer_mut(PORT_ANNOTATION));
-        if let Some((port, gate)) = port.filter(|port| **port == route.program.to_string()).zip(route.gate) {
+        if let Some((port, gate)) =
+            port.filter(|port| text(port, "").parse() == Ok(route.program)).zip(route.gate)
+        {
             *port = json!(gate.to_string());
         }
     }
