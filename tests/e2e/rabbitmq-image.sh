@@ -18,6 +18,7 @@ if [[ ! -f $archive || tests/e2e/rabbitmq-image.sh -nt $archive ]]; then
   for applet in $(busybox --list); do [[ -e $root/bin/$applet ]] || ln -s busybox "$root/bin/$applet"; done
   cp -a "$debs"/usr/lib/{erlang,rabbitmq} "$root/usr/lib"
   echo '[rabbitmq_management].' >"$root/etc/rabbitmq/enabled_plugins"
+  echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
   echo 'loopback_users = none' >"$root/etc/rabbitmq/rabbitmq.conf"
   echo 'rabbitmq:x:1000:1000::/dev/shm:/bin/sh' >"$root/etc/passwd"
   # A library that this machine lacks is among the unpacked packages.
