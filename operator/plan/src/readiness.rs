@@ -46,7 +46,7 @@ pub fn works(facts: &Facts, pod: PodId) -> bool {
     let may_be_standby = || active_standby(facts) == Some(true) && !facts.rollout.down.contains_key(&pod);
     facts.pods.get(&pod).is_some_and(|fact| fact.containers_ready || may_be_standby())
         && !replicas::is_unready(facts, pod)
-        && !facts.rollout.singleton.as_ref().is_some_and(|singleton| singleton.unfit.contains(&pod))
+        && !facts.rollout.singleton.as_ref().is_some_and(|singleton| singleton.stays_out(pod))
 }
 
 /// The pods with the current template in which the application does not work.

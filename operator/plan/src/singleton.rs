@@ -21,6 +21,8 @@ pub struct Singleton {
     pub pods: BTreeMap<PodId, Instance>,
     /// The pods whose wrappers stay out of the election because they could not serve the files. Such a pod may be ready.
     pub unfit: BTreeSet<PodId>,
+    /// The pods that have started with an older Secret, ConfigMap or image than a new pod would get.
+    pub stale: BTreeMap<PodId, Stale>,
     /// The version in the spec.
     pub wanted: String,
     /// How long a trial may take to become ready.
@@ -31,6 +33,21 @@ pub struct Singleton {
     pub unchanged_for: Duration,
     /// What the status remembers.
     pub record: Record,
+}
+
+/// What becomes of a pod whose Secrets, ConfigMaps or images have changed since it started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stale {
+    /// It runs the program, or may do so. That run is left alone.
+    Running,
+    /// Its run began after the change, before its wrapper knew of that. The program is handed over.
+    Late,
+    /// It stays out of the election, and is recreated.
+    Due,
+    /// It stays out of the election, and cannot be recreated yet.
+    Excluded,
+    /// It cannot be recreated yet, and may take over, because no newer pod has run or can.
+    Fallback,
 }
 
 /// A wrapper that takes part in the election.
@@ -106,6 +123,12 @@ impl Singleton {
         self.pods.get(&candidate.pod?).map(|pod| &pod.version)
     }
 
+    /// Whether a pod's wrapper stays out of the election, although the pod may be ready.
+    #[must_use]
+    pub fn stays_out(&self, pod: PodId) -> bool {
+        self.unfit.contains(&pod) || matches!(self.stale.get(&pod), Some(Stale::Due | Stale::Excluded))
+    }
+
     /// Whether a pod has the proven version.
     #[must_use]
     pub fn is_proven(&self, pod: Option<PodId>) -> bool {
@@ -122,7 +145,8 @@ impl Singleton {
     /// Whether one pod is all that is left of the proven version. If it were evicted, it would be recreated with the unproven one.
     #[must_use]
     pub fn depends_on_one_pod(&self) -> bool {
-        self.needs_trial() && self.pods.keys().filter(|pod| self.is_proven(Some(**pod))).count() == 1
+        let can_run = |pod: &&PodId| self.is_proven(Some(**pod)) && !self.stays_out(**pod);
+        self.needs_trial() && self.pods.keys().filter(can_run).count() == 1
     }
 
     /// The candidate that runs the wanted version, or would be the first to.

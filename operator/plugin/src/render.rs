@@ -23,6 +23,9 @@ pub(super) fn render(view: &View) -> String {
             || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
         line_of(&mut text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
         line_of(&mut text, "Standbys", &standbys(status, view));
+        for sentence in singleton::inputs::in_words(status) {
+            line_of(&mut text, "Outdated", &sentence);
+        }
         if let Some(files) = &status.files {
             line_of(&mut text, "Files", &singleton::files::summary(files));
         }

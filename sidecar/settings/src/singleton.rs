@@ -58,6 +58,9 @@ pub enum Directive {
     Requeue(i64),
     /// The sidecar's next stop is an update in place, which the program should outlast.
     ExpectRestart,
+    /// Whether the pod has started with an older Secret, ConfigMap or image than a new pod would get. While it has, it starts no run,
+    /// also after a restart of its container. A program that is running keeps running.
+    Outdated(bool),
     /// The wrapper responds with a [`Report`](crate::files::Report) as JSON, instead of [`ACCEPTED`].
     ReportFiles,
 }

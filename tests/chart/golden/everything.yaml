@@ -431,9 +431,13 @@ rules:
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
-    # The certificates of members and the credentials of RaftUsers. Read by name: who may list Secrets reads all of them. Nobody deletes them: see services.
+    # The certificates of members and the credentials of RaftUsers. Nobody deletes them: see services.
     resources: [secrets]
     verbs: [get, create, update, delete]
+  - apiGroups: [""]
+    # A singleton's standbys must not take over after one of theirs has changed. The operator lists and watches only the metadata.
+    resources: [secrets, configmaps]
+    verbs: [list, watch]
   - apiGroups: [policy]
     # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]
@@ -509,9 +513,13 @@ rules:
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
-    # The certificates of members and the credentials of RaftUsers. Read by name: who may list Secrets reads all of them. Nobody deletes them: see services.
+    # The certificates of members and the credentials of RaftUsers. Nobody deletes them: see services.
     resources: [secrets]
     verbs: [get, create, update, delete]
+  - apiGroups: [""]
+    # A singleton's standbys must not take over after one of theirs has changed. The operator lists and watches only the metadata.
+    resources: [secrets, configmaps]
+    verbs: [list, watch]
   - apiGroups: [policy]
     # Listed to report a second budget that blocks evictions.
     resources: [poddisruptionbudgets]

@@ -1,7 +1,7 @@
 //! Facts in, at most one step out.
 //!
 //! The order of a pass is: paused → recover → stall on unsupported sidecars → found → restart outdated pods that are dead or halted → wait for a change in flight →
-//! repair → scale → forget strays → update. The caller carries the step out, gathers new facts, and asks again.
+//! repair → scale → forget strays → update → recreate a singleton's stale pods. The caller carries the step out, gathers new facts, and asks again.
 //!
 //! Who is a member is read from the members' configuration, never inferred from a pod's ordinal or from the status. A step that removes
 //! a pod or a volume waits until a majority of the remaining voters has persisted the present configuration.
@@ -19,6 +19,7 @@ mod repair;
 mod scale;
 mod scale_down;
 mod sizes;
+mod stale;
 mod step;
 mod storage_class;
 mod trial;
@@ -52,7 +53,8 @@ pub fn plan(facts: &Facts) -> Decision {
         Founding::Abandoning(permit) => found::abandoning(facts, permit),
         Founding::Latched(cluster) => {
             let decision = learners::merge(facts, *cluster, latched::latched(facts, *cluster));
-            return update::unless_starting(facts, trial::guard(facts, *cluster, decision));
+            let decision = stale::unless_acting(facts, *cluster, trial::guard(facts, *cluster, decision));
+            return update::unless_starting(facts, decision);
         }
     };
     // The bootstrap needs every pod, and a corrected template may be what lets one start.

@@ -115,9 +115,10 @@ fn instead_of_restart(facts: &Facts, cluster: ClusterId, singleton: &Singleton, 
     // A pod must get the new version first. One with a version that never worked has the least to lose.
     let others = Vec::from_iter(facts.all_application_pods().filter(|(other, _)| *other != pod));
     let has_standby = facts.pools[Pool::Main].replicas > 1 || facts.pools[Pool::Learners].replicas > 0;
+    let can_fall_back_on = |other| singleton.is_proven(Some(other)) && !singleton.stays_out(other);
     match others.iter().find(|(other, fact)| fact.outdated && !singleton.is_proven(Some(*other))) {
         Some((other, _)) if is_well => Decision::Act(Step::RestartPod { pod: *other }),
-        _ if !has_standby || others.iter().any(|(other, _)| singleton.is_proven(Some(*other))) => {
+        _ if !has_standby || others.iter().any(|(other, _)| can_fall_back_on(*other)) => {
             Decision::Act(Step::RestartPod { pod })
         }
         Some(_) | None => waiting,
@@ -132,7 +133,7 @@ fn is_well(facts: &Facts, cluster: ClusterId) -> bool {
 }
 
 /// The next step towards a candidate: the standbys before it go to the back, and then the active candidate does.
-fn hand_over(facts: &Facts, singleton: &Singleton, to: &Candidate) -> Option<Decision> {
+pub(super) fn hand_over(facts: &Facts, singleton: &Singleton, to: &Candidate) -> Option<Decision> {
     let (active, standbys) = singleton.queue.split_first().filter(|(active, _)| *active != to)?;
     requeue(facts, standbys.first().filter(|next| *next != to).unwrap_or(active))
 }

@@ -1,6 +1,7 @@
 //! Turns what the members report about `spec.singleton` into the plan's facts, `status.singleton` and conditions. Pure.
 
 pub mod files;
+pub mod inputs;
 mod latency;
 pub mod nodes;
 mod standbys;
@@ -14,8 +15,8 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-pub use outrigger_plan::singleton::STAYS_UP_FOR;
 use outrigger_plan::singleton::{Candidate, Failure, Instance, Program, Record, Singleton, Trial};
+pub use outrigger_plan::singleton::{STAYS_UP_FOR, Stale};
 use outrigger_proto::v1::{SingletonCandidate, SingletonResponse};
 use outrigger_settings::singleton::Phase;
 
@@ -66,6 +67,7 @@ pub fn observe(observed: &Observed<'_>, facts: &mut Facts) -> SingletonStatus {
         queue: queue.collect(),
         pods: pods.iter().filter_map(|(id, pod)| Some((*id, instance(pod, &wanted.name)?))).collect(),
         unfit: BTreeSet::new(),
+        stale: BTreeMap::new(),
         wanted: wanted.version.clone(),
         deadline: wanted.progress_deadline,
         active_for: age(&status.started_at).unwrap_or_default(),
@@ -203,7 +205,8 @@ pub fn problem(status: &SingletonStatus) -> Option<String> {
         Some(ProgramState::Ready) => return None,
         None => {
             let unknown = "there is no quorum, or no wrapper has joined the election; see `kubectl logs`";
-            format!("the program runs in no pod: {}", nodes::cause(status).as_deref().unwrap_or(unknown))
+            let cause = nodes::cause(status).or_else(|| inputs::cause(status));
+            format!("the program runs in no pod: {}", cause.as_deref().unwrap_or(unknown))
         }
         Some(ProgramState::Starting)
             if status.files.as_ref().is_some_and(|files| files.blocked.is_some()) =>
@@ -244,6 +247,7 @@ pub fn find(
     if let Some(status) = cluster.singleton.clone() {
         find_program(findings, &status);
         standbys::find(findings, &status, cluster, facts, obstacle);
+        inputs::find(findings, &status, facts);
     }
 }
 

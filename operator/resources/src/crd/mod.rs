@@ -27,6 +27,7 @@ mod security;
 mod services;
 pub mod singleton;
 pub mod singleton_files;
+pub mod singleton_inputs;
 pub mod spec;
 pub mod status;
 pub mod store;

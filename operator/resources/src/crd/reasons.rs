@@ -49,6 +49,7 @@ pub enum Reason {
     Gone,
     Growing,
     Hung,
+    ImagesDiffer,
     InvalidUser,
     KeysLost,
     LabelFailed,

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::leader_service::{LeaderServicePort, LeaderServiceSpec};
 use super::meta_schema::TimeSchema;
 use super::singleton_files::{FilesSpec, FilesStatus};
+use super::singleton_inputs::InputsStatus;
 
 /// Runs a container's command in one pod at a time.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -80,6 +81,9 @@ pub struct SingletonStatus {
     /// The first run of a new version, during a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialStatus>,
+    /// The Secrets, ConfigMaps and images that the pods use, and the pods that have started with older ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<InputsStatus>,
     /// The files of `spec.singleton.files`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesStatus>,

@@ -93,14 +93,18 @@ impl<'a, E: Election> Candidate<'a, E> {
         }
     }
 
-    /// Stays out of the election while this node could not serve the files.
+    /// Stays out of the election while this node could not serve the files, or this pod is outdated.
     pub(super) async fn await_fitness(&mut self) {
-        let Some(reason) = self.state.borrow().unfit.clone() else { return };
+        let Some(reason) = self.state.borrow().exclusion().map(str::to_owned) else { return };
         self.resign().await;
+        // The replicator logs why a node is unfit.
+        if self.state.borrow().unfit.is_none() {
+            self.log_once(format!("staying out of the election: {reason}"));
+        }
         self.publish(Standing::Outside(reason));
         let mut states = self.state.subscribe();
         tokio::select! {
-            _ = states.wait_for(|state| state.unfit.is_none()) => {}
+            _ = states.wait_for(|state| state.exclusion().is_none()) => {}
             never = self.follow_leader() => match never {},
         }
     }
@@ -225,6 +229,8 @@ impl<'a, E: Election> Candidate<'a, E> {
         }
         self.state.send_modify(|state| {
             state.token = Some(own.create_revision);
+            // The directive may have come while this candidate had no token.
+            state.leave_if_outdated();
             if leader.key == own.key {
                 (state.other_leader, state.successor) = (None, Successor::Awaited);
             } else {

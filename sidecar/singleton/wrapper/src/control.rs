@@ -2,11 +2,11 @@
 //!
 //! After an in-place update, the sidecar's hooks are of another version than the server.
 
-use std::fs::Permissions;
-use std::io::Read as _;
+use std::fs::{File, Permissions};
+use std::io::{self, Read as _};
 use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use outrigger_replicator::Status;
@@ -31,7 +31,13 @@ struct Message {
 }
 
 pub(super) fn serve(path: &Path, state: watch::Sender<State>, files: Status) -> Result<()> {
-    listen(path, move |stream| tokio::time::timeout(TIMEOUT, respond(stream, state.clone(), files.clone())))
+    // A restart of the container does not run the pod's init containers again, so the pod stays outdated.
+    let marker = path.with_extension("outdated");
+    let is_outdated = marker.try_exists()?;
+    state.send_modify(|state| state.direct(Directive::Outdated(is_outdated), now()));
+    listen(path, move |stream| {
+        tokio::time::timeout(TIMEOUT, respond(stream, state.clone(), files.clone(), marker.clone()))
+    })
 }
 
 /// Gives each connection a task of its own.
@@ -56,7 +62,13 @@ where
     Ok(())
 }
 
-async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Status) -> Result<()> {
+/// `marker` is a file that exists while the pod is outdated.
+async fn respond(
+    mut stream: UnixStream,
+    state: watch::Sender<State>,
+    files: Status,
+    marker: PathBuf,
+) -> Result<()> {
     let mut bytes = Vec::new();
     (&mut stream).take(MAX_BYTES).read_to_end(&mut bytes).await?;
     if let Ok(directive) = serde_json::from_slice::<Directive>(&bytes) {
@@ -64,6 +76,11 @@ async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Sta
             return Ok(stream.write_all(&serde_json::to_vec(&files.report())?).await?);
         }
         state.send_modify(|state| state.direct(directive, now()));
+        if let Directive::Outdated(is_outdated) = directive {
+            // A slow disk must not delay the renewal of the lease.
+            let marked = tokio::task::spawn_blocking(move || mark(&marker, is_outdated));
+            marked.await.map_err(io::Error::from)??;
+        }
         return Ok(stream.write_all(ACCEPTED).await?);
     }
     let Message { request, delay } = serde_json::from_slice(&bytes)?;
@@ -79,10 +96,44 @@ async fn respond(mut stream: UnixStream, state: watch::Sender<State>, files: Sta
     Ok(stream.write_all(&serde_json::to_vec(&response)?).await?)
 }
 
+fn mark(marker: &Path, exists: bool) -> io::Result<()> {
+    match (marker.try_exists()?, exists) {
+        // An emptyDir outlives a crash of its node.
+        (false, true) => File::create_new(marker)?.sync_all(),
+        (true, false) => std::fs::remove_file(marker),
+        (true, true) | (false, false) => Ok(()),
+    }
+}
+
 pub(super) fn ask(path: &Path, request: Request, delay: u32) -> Result<Response> {
     let stream = std::os::unix::net::UnixStream::connect(path)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     serde_json::to_writer(&stream, &Message { request, delay })?;
     stream.shutdown(Shutdown::Write)?;
     Ok(serde_json::from_reader(stream.take(MAX_BYTES))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_containers_next_process_knows_that_the_pod_is_outdated() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("socket");
+        let start = || {
+            let state = watch::Sender::new(State::new(seconds(5), None));
+            serve(&socket, state.clone(), Status::new(|_| {})).unwrap();
+            state.borrow().exclusion().is_some()
+        };
+        assert!(!start());
+        for is_outdated in [true, true, false, false] {
+            let mut stream = UnixStream::connect(&socket).await.unwrap();
+            stream.write_all(&serde_json::to_vec(&Directive::Outdated(is_outdated)).unwrap()).await.unwrap();
+            stream.shutdown().await.unwrap();
+            let mut response = Vec::new();
+            stream.read_to_end(&mut response).await.unwrap();
+            assert_eq!((response.as_slice(), start()), (ACCEPTED, is_outdated));
+        }
+    }
 }

@@ -20,6 +20,8 @@ pub(super) const HOLD: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(10);
 /// How long a standby that was told to stop waits to see whether the leader is stopping too.
 const STOP_SKEW: Duration = Duration::from_secs(3);
+const OUTDATED: &str =
+    "a Secret, a ConfigMap or an image has changed since this pod started, so it must be recreated";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -95,6 +97,8 @@ pub(super) struct State {
     pub(super) files_phase: Option<Phase>,
     /// Why this node could not serve the files. A leader has this only once it gives way.
     pub(super) unfit: Option<String>,
+    /// See [`Directive::Outdated`].
+    is_outdated: bool,
     /// This process was told to stop, and starts no program any more.
     pub(super) is_stopping: bool,
     /// The token that the operator has sent to the back of the queue.
@@ -119,6 +123,7 @@ impl State {
             program: None,
             files_phase: None,
             unfit: None,
+            is_outdated: false,
             is_stopping: false,
             requeued: None,
             shutdown_at: None,
@@ -207,7 +212,23 @@ impl State {
             Directive::Requeue(token) if self.token == Some(token) => self.requeued = Some(token),
             Directive::Requeue(_) | Directive::ReportFiles => {}
             Directive::ExpectRestart => self.restart_expected_until = now + HOLD,
+            Directive::Outdated(is_outdated) => {
+                self.is_outdated = is_outdated;
+                self.leave_if_outdated();
+            }
         }
+    }
+
+    /// Gives up the place in the queue if the pod is outdated, unless its program runs already.
+    pub(super) fn leave_if_outdated(&mut self) {
+        if self.is_outdated && self.program.is_none() {
+            self.requeued = self.token;
+        }
+    }
+
+    /// Why this process must not join the election.
+    pub(super) fn exclusion(&self) -> Option<&str> {
+        self.unfit.as_deref().or(self.is_outdated.then_some(OUTDATED))
     }
 
     /// `delay` is a probe's initial delay, which counts from the start of the program.

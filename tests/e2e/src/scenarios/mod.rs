@@ -47,6 +47,7 @@ mod singleton;
 mod singleton_adopt;
 mod singleton_adopt_kills;
 mod singleton_bench;
+mod singleton_current;
 mod singleton_databases;
 mod singleton_failover;
 mod singleton_files;
@@ -225,6 +226,13 @@ pub(crate) const ALL: &[Scenario] = &[
             "Gitea and PostgreSQL keep every acknowledged write through an update, a cut node and a lost volume"
         )
     },
+    scenario!(
+        singleton_current,
+        "singleton-current",
+        180,
+        Alone("cuts a node off, and drains one"),
+        "every later run of a singleton sees a changed Secret or ConfigMap, through a deletion, a cut node and a drain"
+    ),
     scenario!(
         singleton_failover,
         "singleton-failover",

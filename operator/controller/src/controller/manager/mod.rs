@@ -2,5 +2,6 @@
 
 pub(crate) mod http;
 pub(crate) mod metrics;
+mod readers;
 pub(crate) mod run;
 pub(crate) mod scopes;

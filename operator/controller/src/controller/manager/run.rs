@@ -1,6 +1,6 @@
 //! The operator's loop: watches say when to look; each cluster has one pass at a time, and longer waits after each failure.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt as _;
 use futures::future::{join_all, join3};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use kube::client::ClientBuilder;
 use kube::runtime::controller::{Action, Config, Controller, Error};
 use kube::runtime::reflector::ObjectRef;
@@ -25,6 +25,7 @@ use tower::util::MapRequestLayer;
 
 use super::http;
 use super::metrics::{Metrics, Outcome};
+use super::readers::Readers;
 use super::scopes::{check_scopes, scopes, until_readable};
 use crate::controller::leader::leadership::{Election, Leadership};
 use crate::controller::leader::owners::Owners;
@@ -80,6 +81,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     kept: Mutex<HashMap<Key, Arc<Mutex<Kept>>>>,
     passes: Passes,
+    readers: Readers,
     /// Dropped last, when no reconcile of a cluster runs any more.
     _running: Option<oneshot::Sender<()>>,
 }
@@ -87,6 +89,7 @@ struct Shared {
 impl Shared {
     /// Removes a deleted cluster from memory and from the metrics.
     async fn forget(&self, key: Key) {
+        self.readers.set(key.clone(), BTreeSet::new());
         let Some(kept) = self.kept.lock().await.remove(&key) else { return };
         let mut kept = kept.lock().await;
         let place = (key.0.as_str(), key.1.as_str());
@@ -248,6 +251,7 @@ async fn look_after(
         metrics,
         kept: Mutex::default(),
         passes: Passes::default(),
+        readers: Readers::default(),
         _running: running,
     });
     let concurrency = concurrency(scopes.len());
@@ -289,12 +293,18 @@ async fn watch_scope(
     let clusters: Api<Seen> = api(client, namespace);
     let sets: Api<StatefulSet> = api(client, namespace);
     let pods: Api<Pod> = api(client, namespace);
+    // Only their metadata is sent, and none of it is kept.
+    let secrets: Api<Seen<Secret>> = api(client, namespace);
+    let config_maps: Api<Seen<ConfigMap>> = api(client, namespace);
+    let (for_secrets, for_config_maps) = (Arc::clone(&shared), Arc::clone(&shared));
     let labelled = watcher::Config::default().labels(CLUSTER_LABEL);
     tracing::info!(namespace, "watching RaftClusters");
     Controller::new(clusters, watcher::Config::default())
         .owns(sets, labelled.clone())
         .watches(pods.clone(), labelled, |pod| cluster_of(&pod))
         .watches(pods, watcher::Config::default().labels(LEARNER_LABEL), |pod| cluster_of(&pod))
+        .watches(secrets, watcher::Config::default(), move |secret| for_secrets.readers.of(&secret))
+        .watches(config_maps, watcher::Config::default(), move |map| for_config_maps.readers.of(&map))
         .with_config(Config::default().concurrency(concurrency).debounce(Duration::from_millis(100)))
         .graceful_shutdown_on(stopped(stop))
         .run(reconcile, |_, _, _| Action::requeue(LONGEST_BACKOFF), Arc::clone(&shared))
@@ -338,6 +348,7 @@ async fn reconcile(cluster: Arc<Seen>, shared: Arc<Shared>) -> Result<Action, Pa
     shared.metrics.judged((&namespace, &name), &before, &kept.memory.conditions);
     shared.metrics.backed_up((&namespace, &name), kept.memory.backup.as_ref());
     shared.metrics.files.set((&namespace, &name), kept.memory.files.as_ref());
+    shared.readers.set(key.clone(), kept.memory.inputs.names.clone());
     match outcome {
         Ok(Some(again)) => {
             passed(Outcome::Done);

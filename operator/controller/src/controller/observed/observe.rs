@@ -229,7 +229,7 @@ impl Observed {
 
     /// Whether a pod was made from another template than the present one; `false` while the StatefulSet's controller has not seen the
     /// present one.
-    fn is_outdated(&self, pod: &KubePod) -> bool {
+    pub(crate) fn is_outdated(&self, pod: &KubePod) -> bool {
         let Some(set) = &self.set else { return false };
         let Some(status) = &set.status else { return false };
         let is_current = status.observed_generation == set.metadata.generation;

@@ -3,6 +3,7 @@
 mod act;
 mod apply;
 mod facts;
+mod inputs;
 mod leader_service;
 mod learners;
 mod observe;
@@ -37,6 +38,7 @@ use outrigger_resources::members::{Stuck, Topology};
 
 use self::apply::Changes;
 use self::facts::Trackers;
+use self::inputs::{Inputs, Told};
 use self::security::Security;
 use super::execute::Executor;
 pub(crate) use super::tools::Tools;
@@ -76,6 +78,9 @@ pub(crate) struct Memory {
     certificates: CertificateCache,
     rivals: Rivals,
     users: UsersMemory,
+    /// The singleton's Secrets and ConfigMaps.
+    pub(crate) inputs: Inputs,
+    told: Told,
     /// What prevented the last step; the status says so until the step is tried again.
     in_the_way: Vec<Obstacle>,
     /// The newest backups at the last pass.

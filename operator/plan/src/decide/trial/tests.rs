@@ -120,6 +120,7 @@ impl World {
             queue: self.queue.iter().enumerate().map(candidate).collect(),
             pods: self.pods.iter().map(|(id, pod)| (*id, instance(pod))).collect(),
             unfit: BTreeSet::new(),
+            stale: BTreeMap::new(),
             wanted: format!("{:?}", self.wanted),
             deadline: Duration::from_secs(DEADLINE),
             active_for: age,

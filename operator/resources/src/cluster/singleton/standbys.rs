@@ -3,7 +3,7 @@
 use outrigger_plan::singleton::Singleton;
 use outrigger_proto::v1::{SingletonCandidate, SingletonResponse};
 
-use super::{Observed, nodes};
+use super::{Observed, inputs, nodes};
 use crate::cluster::facts::Facts;
 use crate::cluster::ids::{ClusterName, Pool};
 use crate::cluster::status::{Findings, Severity};
@@ -51,10 +51,11 @@ pub(super) fn find(
         return;
     }
     let has_failed = status.trial.as_ref().is_some_and(|trial| trial.failure.is_some());
-    let cause = obstacle.or_else(|| nodes::cause(status)).unwrap_or_else(|| {
-        if has_failed { "the new version has failed" } else { "no other pod has joined the election" }
-            .to_owned()
-    });
+    let cause =
+        obstacle.or_else(|| nodes::cause(status)).or_else(|| inputs::cause(status)).unwrap_or_else(|| {
+            if has_failed { "the new version has failed" } else { "no other pod has joined the election" }
+                .to_owned()
+        });
     let message = format!("no standby works, so the program would not fail over: {cause}");
     // If a voter is out of sync too, the plan has set the condition already.
     findings.advise(DEGRADED, message.clone());

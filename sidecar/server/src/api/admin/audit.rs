@@ -43,6 +43,7 @@ pub(super) fn directive(request: &v1::DirectSingletonRequest) -> Value {
     match request.directive {
         Some(Directive::RequeueToken(token)) => json!({ "requeue_token": token }),
         Some(Directive::ExpectRestart(_)) => json!({ "expect_restart": true }),
+        Some(Directive::Outdated(outdated)) => json!({ "outdated": outdated }),
         None => json!({}),
     }
 }

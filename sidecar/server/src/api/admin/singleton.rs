@@ -58,6 +58,7 @@ pub(super) async fn direct(directive: Option<WireDirective>) -> Result<(), Statu
     let directive = match directive.ok_or_else(|| Status::invalid_argument("the directive is missing"))? {
         WireDirective::RequeueToken(token) => Directive::Requeue(token),
         WireDirective::ExpectRestart(_) => Directive::ExpectRestart,
+        WireDirective::Outdated(is_outdated) => Directive::Outdated(is_outdated),
     };
     if exchange(directive).await? == ACCEPTED {
         return Ok(());

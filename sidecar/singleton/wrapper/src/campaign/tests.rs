@@ -323,3 +323,29 @@ async fn relays_keep_a_short_lease_for_as_long_as_a_hold_may_last_and_only_while
         assert!(held(&state).expires <= last && link.cluster().keys.is_empty(), "{is_cut_off}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_pod_finishes_its_run_and_starts_no_other() {
+    let (link, a, b, c) = (Link::default(), shared(), shared(), shared());
+    let tell = |state: &Shared, is_outdated| {
+        state.send_modify(|state| state.direct(Directive::Outdated(is_outdated), now()));
+    };
+    let leaves =
+        |state: &Shared| state.borrow().token.is_some() && state.borrow().requeued == state.borrow().token;
+    let (mut leader, mut standby) = (join(&link, "a", &a).await, join(&link, "b", &b).await);
+    a.send_modify(|state| state.program = Some(running()));
+    [&a, &b, &c].into_iter().for_each(|state| tell(state, true));
+    let _was_registering = join(&link, "c", &c).await;
+    run_for(&mut leader, TTL / 2).await;
+    assert_eq!([&a, &b, &c].map(leaves), [false, true, true]);
+
+    for candidate in [&mut leader, &mut standby] {
+        candidate.requeue();
+        timeout(TTL / 10, candidate.await_fitness()).await.expect_err("it campaigns again");
+    }
+    assert_eq!(values(&link), ["(c) standby"]);
+    tell(&b, false);
+    standby.await_fitness().await;
+    run_until(&mut standby, |state| state.token.is_some()).await;
+    assert!(!leaves(&b));
+}

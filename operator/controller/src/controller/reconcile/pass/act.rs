@@ -50,7 +50,12 @@ pub(super) async fn act(
         }
         Work::Ours(Step::ReplaceVolume { pod, lost_node }) => executor.replace_volume(pod, lost_node).await?,
         Work::Ours(Step::RestartPod { pod }) => {
-            event = executor.update(pod, singleton::announce_restart(snapshot, pod)).await?.unwrap_or(event)
+            event = if let Some(reason) = singleton::why_recreated(snapshot, pod) {
+                executor.restart(pod).await?;
+                events::recreated(reason)
+            } else {
+                executor.update(pod, singleton::announce_restart(snapshot, pod)).await?.unwrap_or(event)
+            }
         }
         Work::Ours(Step::Stage { pod, member }) => {
             let refused =

@@ -8,7 +8,7 @@ use outrigger_resources::cluster::validate::{Part, disables};
 
 use super::facts::Trackers;
 use super::security::Security;
-use super::{Memory, Request, Snapshot, facts, singleton};
+use super::{Memory, Request, Snapshot, facts, inputs, singleton};
 use crate::controller::objects::apply::is_ours;
 use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::{self, Objects, Observed};
@@ -21,7 +21,9 @@ pub(super) async fn observe<'a>(
     memory: &mut Memory,
 ) -> Result<Snapshot<'a>, PassError> {
     let (client, wanted) = (&request.tools.client, &request.wanted);
+    let recorded = inputs::read_recorded(request).await?;
     let mut objects = objects(request, &mut memory.pools).await?;
+    let assessment = inputs::assess(request, &objects, recorded, &mut memory.inputs).await?;
     let readiness_unknown =
         sidecar_readiness::label_pods(client, wanted, &mut objects, request.may_be_blocked).await;
     let security = Security::read(request, &objects, &mut memory.certificates).await?;
@@ -30,9 +32,13 @@ pub(super) async fn observe<'a>(
     let is_stopped = disables(&errors, Part::Everything)
         || (objects.main.set.is_none() && disables(&errors, Part::PodTemplate));
     let acts = !is_stopped && !wanted.paused;
-    let clients = security.peer.clients.as_ref();
-    let mut facts = facts::gather(request, &objects, clients.map(AsRef::as_ref), acts, memory).await?;
-    let singleton = singleton::observe(request, &objects, clients.map(AsRef::as_ref), &mut facts).await;
+    let clients = security.peer.clients.as_deref();
+    // A failover may follow a change at once, so this does not wait for the members' reports.
+    if let Some((assessment, clients)) = assessment.as_ref().zip(clients).filter(|_| acts) {
+        inputs::tell_wrappers(request, &objects, assessment, clients, &mut memory.told).await;
+    }
+    let mut facts = facts::gather(request, &objects, clients, acts, memory).await?;
+    let singleton = singleton::observe(request, &objects, clients, assessment, &mut facts).await;
     // Also while nothing else may be changed: whoever deletes the resource then must not delete the only copy of data.
     for observed in objects.iter_mut() {
         execute::keep_claims(

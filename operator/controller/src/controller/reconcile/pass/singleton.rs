@@ -10,8 +10,9 @@ use outrigger_resources::cluster::hostname;
 use outrigger_resources::cluster::ids::PodId;
 use outrigger_resources::cluster::in_place::{self, Restart};
 use outrigger_resources::cluster::plan::unsupported;
+use outrigger_resources::cluster::singleton::inputs::{self, Assessment};
 use outrigger_resources::cluster::singleton::nodes::Reports;
-use outrigger_resources::cluster::singleton::{self, Observed};
+use outrigger_resources::cluster::singleton::{self, Observed, Stale};
 use outrigger_resources::crd::conditions::{Reason, Verdict};
 use outrigger_resources::crd::singleton::{ProgramState, SingletonStatus};
 
@@ -24,6 +25,7 @@ pub(super) async fn observe(
     request: &Request<'_>,
     objects: &Objects,
     clients: Option<&AdminClients>,
+    assessment: Option<Assessment>,
     facts: &mut Facts,
 ) -> Option<SingletonStatus> {
     request.live.spec.singleton.as_ref()?;
@@ -47,6 +49,7 @@ pub(super) async fn observe(
     previous.token = previous.token.filter(|_| !facts.is_stopped());
     let observed = Observed { wanted, response, pods, previous, now: request.now.0 };
     let mut status = singleton::observe(&observed, facts);
+    assessment.unwrap_or_default().apply(&mut status, facts, observed.response.is_some());
     status.files = None;
     if wanted.files.is_some() {
         let mut reports = ask_wrappers(&observed, objects, clients, facts).await;
@@ -109,6 +112,12 @@ async fn ask(
     let (pod, _) = facts.leader_of(cluster)?;
     let at = Callee { pod: facts.name.pod(pod), address: objects.address(pod)? };
     Some(clients?.singleton(&at, cluster.get()).await)
+}
+
+/// The reason to recreate a pod that an update in place would leave outdated.
+pub(super) fn why_recreated(Snapshot { facts, singleton, .. }: &Snapshot<'_>, pod: PodId) -> Option<String> {
+    let is_due = facts.rollout.singleton.as_ref()?.stale.get(&pod) == Some(&Stale::Due);
+    inputs::why_recreated(singleton.as_ref().filter(|_| is_due)?, &facts.name.pod(pod))
 }
 
 /// Tells a pod's wrapper that its sidecar is about to restart in place, so that the program outlasts that.
