@@ -19,16 +19,7 @@ pub(super) fn render(view: &View) -> String {
     }
     line_of(&mut text, "Leader", &leader(view));
     if let Some(status) = &view.singleton {
-        let ready =
-            || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
-        line_of(&mut text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
-        line_of(&mut text, "Standbys", &standbys(status, view));
-        for sentence in singleton::inputs::in_words(status) {
-            line_of(&mut text, "Outdated", &sentence);
-        }
-        if let Some(files) = &status.files {
-            line_of(&mut text, "Files", &singleton::files::summary(files));
-        }
+        add_singleton(&mut text, status, view);
     }
     if let Some(service) = &view.leader_service {
         let pod = service.pod.as_deref().unwrap_or("no pod");
@@ -85,6 +76,18 @@ pub(super) fn render(view: &View) -> String {
     text.push('\n');
     text.push_str(&trouble(view));
     text
+}
+
+fn add_singleton(text: &mut String, status: &SingletonStatus, view: &View) {
+    let ready = || format!("the program runs in {}, and is ready", status.pod.as_deref().unwrap_or_default());
+    line_of(text, "Singleton", &singleton::problem(status).unwrap_or_else(ready));
+    line_of(text, "Standbys", &standbys(status, view));
+    for sentence in singleton::inputs::in_words(status) {
+        line_of(text, "Outdated", &sentence);
+    }
+    if let Some(files) = &status.files {
+        line_of(text, "Files", &singleton::files::summary(files));
+    }
 }
 
 fn standbys(status: &SingletonStatus, view: &View) -> String {
