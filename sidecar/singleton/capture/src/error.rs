@@ -107,6 +107,19 @@ pub enum DirectoryError {
     /// Another wrapper has it.
     #[error("{0:?} is in use by another outrigger elect: give each candidate its own directory")]
     InUse(PathBuf),
+    /// Files that a restore has replaced are still within it.
+    #[error(
+        "the replaced files in {path:?} cannot be moved out of the program's reach to {to:?} ({error}): remove them if they are not needed, \
+         or pass another directory to --set-aside"
+    )]
+    NotSetAside {
+        /// Where they are.
+        path: PathBuf,
+        /// Where they should go.
+        to: PathBuf,
+        /// Why not.
+        error: io::Error,
+    },
     /// A system call has failed.
     #[error("{path:?} cannot be written ({error}): check its owner, and the volume's free space")]
     Io {

@@ -274,7 +274,7 @@ pub struct Head {
     /// A file's number is never used again within a generation.
     pub(crate) next_file: u64,
     /// The fencing token of the last transaction's writer, and how many that one has written. No two transactions have the same pair.
-    pub(crate) writer: i64,
+    pub writer: i64,
     pub(crate) sequence: u64,
     /// The generation that has the state. It is 0 in format 1.
     #[serde(default)]

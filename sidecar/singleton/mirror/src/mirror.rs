@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use outrigger_capture::{Capture, CaptureError, DirectoryError, Monitor, compare_file, held_files, sqlite};
-use outrigger_files::{ChunkId, Cut, Head, Keys, Kind, Loaded, Loader, Provenance, Tree};
+use outrigger_files::{ChunkId, Cut, Head, Keys, Kind, Loaded, Loader, Names, Provenance, Tree};
 use rangemap::RangeSet;
 
 use crate::staging::{Placement, Staging};
@@ -156,14 +156,24 @@ impl Mirror {
         (Loader::resume(keys, (tree, names), head, stale), witness)
     }
 
-    /// Makes the last changes before a program starts, which its first cut stores. Returns the stored paths that are ignored now,
-    /// without what lies below them.
+    /// Makes the last changes before a program starts, which its first cut stores.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn prepare_run(&self) -> Result<Vec<PathBuf>, DirectoryError> {
-        let (scope, names) = (&self.witness.namespace.monitor.scope, &self.witness.namespace.names);
-        sqlite::adopt_journals(&scope.root, &sqlite::companions(names))?;
+    pub fn prepare_run(&self) -> Result<(), DirectoryError> {
+        sqlite::adopt_journals(&self.witness.namespace.monitor.scope.root, &sqlite::companions(self.names()))
+    }
+
+    /// Where the state's entries are.
+    #[must_use]
+    pub const fn names(&self) -> &Names {
+        &self.witness.namespace.names
+    }
+
+    /// The stored paths that are ignored here, without what lies below them.
+    #[must_use]
+    pub fn ignored_paths(&self) -> Vec<PathBuf> {
+        let (scope, names) = (&self.witness.namespace.monitor.scope, self.names());
         let mut ignored: Vec<PathBuf> = Vec::new();
         for (path, file) in names.walk().take_while(|_| !self.witness.is_exact) {
             let is_directory = self.tree.entries().get(&file).is_some_and(|it| it.kind() == Kind::Directory);
@@ -172,7 +182,7 @@ impl Mirror {
                 ignored.push(path);
             }
         }
-        Ok(ignored)
+        ignored
     }
 
     /// Finds the stale chunks of the files below a number. The hashes of those chunks then describe what the directory has.

@@ -138,8 +138,9 @@ impl<K: Keyspace> Files<K> {
             warn(doubt);
             mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }
+        mirror.prepare_run()?;
         Ok(Some(Prepared {
-            dropped: mirror.prepare_run()?,
+            dropped: mirror.ignored_paths(),
             mirror,
             head_revision: follower.moment.head_revision(),
         }))
