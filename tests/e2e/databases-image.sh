@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds localhost/outrigger-test/databases:1 with conda-forge's Gitea and Debian's PostgreSQL, Git and socat, and prints the path of its
+# Builds localhost/outrigger-test/databases:1 with conda-forge's Gitea and Debian's PostgreSQL, Git, SQLite and socat, and prints the path of its
 # OCI archive: databases-image.sh SIDECAR
 #
 # The wrapper runs in this image, so it also gets the libraries of the sidecar's binary.
@@ -9,6 +9,7 @@ source tests/isolate.sh
 archive=${OUTRIGGER_CACHE:-$PWD/.cache}/databases-image/databases.tar
 if [[ ! -f $archive || -n $(find tests/e2e/databases tests/e2e/databases-image.sh -newer "$archive") ]]; then
   bash tests/deps.sh consumers >&2
+  bash tests/deps.sh sqlite >&2
   gitea=$(bash tests/conda.sh gitea=1.25.5)
   debs=$(bash tests/debs.sh singleton-databases git socat)
   major=$(find /usr/lib/postgresql -path '*/bin/postgres' | cut -d/ -f5 | sort -n | tail -n 1)
@@ -17,7 +18,7 @@ if [[ ! -f $archive || -n $(find tests/e2e/databases tests/e2e/databases-image.s
   trap 'rm -rf "$work"' EXIT
   root=$work/context
   mkdir -p "$root"/{bin,etc,usr/bin,usr/lib/git-core}
-  cp "$(command -v busybox)" "$gitea/gitea" "$debs"/usr/bin/{git,socat} "$root/bin"
+  cp "$(command -v busybox)" /usr/bin/sqlite3 "$gitea/gitea" "$debs"/usr/bin/{git,socat} "$root/bin"
   for applet in $(busybox --list); do [[ -e $root/bin/$applet ]] || ln -s busybox "$root/bin/$applet"; done
   ln -s /bin/busybox "$root/usr/bin/env"
   for command in git git-receive-pack git-upload-pack; do ln -s /bin/git "$root/usr/lib/git-core/$command"; done
@@ -28,7 +29,7 @@ if [[ ! -f $archive || -n $(find tests/e2e/databases tests/e2e/databases-image.s
   echo 'app:x:65532:' >"$root/etc/group"
   # A library that this machine lacks is among the unpacked packages.
   libraries=$(echo "$debs"/usr/lib/*-linux-gnu)
-  LD_LIBRARY_PATH=$libraries ldd "$1" "$root"/bin/{gitea,git,socat} "$root$postgres"/bin/* | grep -o '/[^ ]* (' | cut -d' ' -f1 | sort -u |
+  LD_LIBRARY_PATH=$libraries ldd "$1" "$root"/bin/{gitea,git,socat,sqlite3} "$root$postgres"/bin/* | grep -o '/[^ ]* (' | cut -d' ' -f1 | sort -u |
     while read -r library; do install -D "$library" "$root${library#"$debs"}"; done
   printf 'FROM scratch\nCOPY . /\nENV PATH=/bin:%s/bin\nUSER 65532:65532\n' "$postgres" >"$work/Dockerfile"
   buildah=(buildah --root "$work/store" --runroot "$work/run" --storage-driver vfs)

@@ -8,7 +8,8 @@ import sys
 
 import pytest
 from processes import PATIENCE_SECONDS, ROOT, until
-from singleton_files import OUTER, Hosts
+from servers import b64
+from singleton_files import OUTER, Host, Hosts
 
 PREFIX = "outrigger.dev/files/job/"
 # As in a pod, where the operator asks for the report.
@@ -57,6 +58,26 @@ def restart(hosts, host, prefix=()):
     stop(host)
     host.start(prefix)
     return hosts.leader(after=token)
+
+
+def another(hosts, number=2, **replacements):
+    """One more candidate for the same member. Its command has these words replaced."""
+    first = hosts.all[0]
+    host = Host(hosts, first.member)
+    host.ip = f"{first.ip.rsplit('.', 1)[0]}.{200 + number}"
+    host.directory, host.socket = hosts.site.folder / f"files-{host.ip}", hosts.site.folder / f"{host.ip}.socket"
+    own_command = host.elect
+    replacements[f"--endpoint={host.ip}:2379"] = f"--endpoint={first.ip}:2379"
+    host.elect = lambda: [replacements.get(str(word), word) for word in own_command()]
+    return host
+
+
+def forge(member, key, value=None):
+    """Writes or deletes a key of the files as a wrapper would, because a member refuses that to other clients. Both are in base64."""
+    (head,) = member.call("kv/range", key=b64(f"{PREFIX}head")).get("kvs", [{"mod_revision": 0}])
+    change = {"request_delete_range": {"key": key}} if value is None else {"request_put": {"key": key, "value": value}}
+    unchanged = {"key": b64(f"{PREFIX}head"), "target": "MOD", "mod_revision": head["mod_revision"]}
+    assert member.call("kv/txn", compare=[unchanged], success=[change])["succeeded"]
 
 
 def blocked(host):

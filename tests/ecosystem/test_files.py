@@ -16,8 +16,8 @@ import pytest
 from backup_store import Store
 from election import needs_root
 from processes import PATIENCE_SECONDS, holds, run, until
-from puppets import PREFIX, SOCKET, Client, blocked, restart, write
-from servers import OUTRIGGER
+from puppets import PREFIX, SOCKET, Client, blocked, forge, restart, write
+from servers import OUTRIGGER, b64
 from singleton_files import INNER
 
 
@@ -217,13 +217,15 @@ def test_a_directory_is_replaced_only_if_its_files_are_stored(start, site):
     host.wrapper.child.wait()
     assert "did not put there" in refusal(str(host.directory), str(site.folder))
     assert 'belongs to the election "job"' in refusal("job", "typo")
-    hosts.outrigger("del", "--prefix", PREFIX)
+    hosts.files("remove", "--yes")
+    host.flags.append(f"--set-aside={site.folder}/aside")
     host.start()
     until("the refusal", lambda: "the cluster no longer has them" in host.wrapper.log())
     assert (host.directory / "a").read_text() == "x" and not host.program_pid()
     hosts.files("import", "-", input=archive(("other", None)))
     hosts.leader()
-    assert (host.directory / "other").exists() and (host.directory / ".outrigger/replaced-1/a").read_text() == "x"
+    assert (host.directory / "other").exists() and not list(host.directory.rglob("a"))
+    assert [file.read_text() for file in site.folder.glob("aside/replaced-*/a")] == ["x"]
 
 
 @needs_root
@@ -250,11 +252,11 @@ def test_a_program_does_not_start_on_damaged_or_newer_files(start, damage):
     member = hosts.members[0]
     good = member.revision()
     if damage == "value":
-        member.call("kv/deleterange", key=member.keys()[-1]["key"])
+        forge(member, member.keys()[-1]["key"])
     else:
-        member.put(f"{PREFIX}head", '{"format": 3}')
+        forge(member, b64(f"{PREFIX}head"), b64('{"format": 99}'))
     host.start()
-    expected = "checksum is wrong" if damage == "value" else "format 3"
+    expected = "checksum is wrong" if damage == "value" else "format 99"
     assert expected in blocked(host) and not host.program_pid() and (host.directory / "a").read_text() == "x"
     export = next(hosts.exports)
     assert expected in hosts.files("export", export, code=1).error and not list(export.parent.glob(".outrigger-*")) and not export.exists()

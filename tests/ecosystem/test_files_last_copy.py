@@ -7,9 +7,8 @@ import tarfile
 
 import pytest
 from processes import ROOT, until
-from puppets import PREFIX, SOCKET, Client, blocked, restart, stop, write
+from puppets import PREFIX, SOCKET, Client, another, blocked, forge, restart, stop, write
 from servers import b64
-from singleton_files import Host
 
 RANDOM = "with open({!r}, 'wb') as file: file.write(os.urandom({} << 20))"
 
@@ -32,28 +31,32 @@ def unpack_format_1(site, *names):
         archive.extractall(site.folder, [file for file in archive if file.name.startswith(names)], filter="tar")
 
 
-def another(hosts, number=2, **replacements):
-    """One more candidate for the same member. Its command has these words replaced."""
-    first = hosts.all[0]
-    host = Host(hosts, first.member)
-    host.ip = f"{first.ip.rsplit('.', 1)[0]}.{200 + number}"
-    host.directory, host.socket = hosts.site.folder / f"files-{host.ip}", hosts.site.folder / f"{host.ip}.socket"
-    own_command = host.elect
-    replacements[f"--endpoint={host.ip}:2379"] = f"--endpoint={first.ip}:2379"
-    host.elect = lambda: [replacements.get(str(word), word) for word in own_command()]
-    return host
+@pytest.mark.gate
+def test_only_their_own_command_removes_the_files_and_the_leader_keeps_its_directory(start):
+    hosts, host = start(SOCKET)
+    client = Client(hosts.leader()).do(write("a"))
+    for words in ("del", "--prefix", ""), ("del", f"{PREFIX}head"), ("put", f"{PREFIX}head", "x"):
+        assert "files remove" in hosts.outrigger(*words, code=1).error
+    assert "--yes" in hosts.files("remove", code=2).error
+    client.do(write("b"))
+    revision = hosts.files("remove", "--yes").stdout.decode().split("revision ")[1].split()[0]
+    until("the refusal", lambda: "the cluster no longer has them" in str(host.report()["blocked"]))
+    assert not host.program_pid() and (host.directory / "b").exists() and not keys_below(hosts.members[0], PREFIX)
+    assert sorted(contents(hosts.export(f"--rev={revision}"))) == ["a", "b"]
+    assert "no files are stored" in hosts.files("remove", "--yes", code=1).error
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("deleted", ["t", "head", ""], ids=["contents", "head", "all"])
-def test_a_leader_stores_its_files_again_when_their_keys_are_deleted(start, deleted):
-    hosts, host = start()
-    client = Client(hosts.leader()).do(write("a"))
-    hosts.outrigger("del", "--prefix", PREFIX + deleted)
-    client.do(write("b"))
-    copy = next(hosts.exports)
-    until("whole files", lambda: hosts.files("export", copy, code=None).returncode == 0)
-    assert sorted(file.name for file in copy.iterdir()) == ["a", "b"] and "storing all files again" in host.wrapper.log()
+def test_a_new_candidate_does_not_start_empty_while_a_key_records_a_run(start):
+    hosts, host = start(SOCKET)
+    hosts.leader()
+    stop(host)
+    shutil.rmtree(host.directory)
+    forge(hosts.members[0], b64(f"{PREFIX}head"))
+    host.start()
+    assert "records that files were stored" in blocked(host) and not host.program_pid()
+    hosts.files("remove", "--yes")
+    Client(hosts.leader()).do(write("a"))
 
 
 @pytest.mark.gate
@@ -65,7 +68,7 @@ def test_a_standby_that_has_never_led_does_not_start_without_the_files_that_it_h
     until("the standby", lambda: len(hosts.candidates()) == 2)
     stop(standby)
     stop(host)
-    hosts.outrigger("del", "--prefix", PREFIX)
+    hosts.files("remove", "--yes")
     standby.start()
     assert "the cluster no longer has them" in blocked(standby) and not standby.program_pid()
     hosts.files("import", host.directory)
@@ -79,9 +82,9 @@ def test_a_directory_is_kept_if_the_cluster_has_less_than_it_has_acknowledged(st
     earlier = [key for key in member.keys() if key["key"].startswith(b64(PREFIX)[:-4])]
     client.do(write("b"))
     stop(host)
-    hosts.outrigger("del", "--prefix", PREFIX)
+    hosts.files("remove", "--yes")
     for key in earlier:
-        member.call("kv/put", key=key["key"], value=key["value"])
+        forge(member, key["key"], key["value"])
     host.start()
     assert "was acknowledged" in blocked(host) and not host.program_pid() and (host.directory / "b").exists()
 
@@ -97,14 +100,19 @@ def test_a_program_may_empty_or_replace_its_directory(start):
 
 
 @pytest.mark.gate
-def test_a_new_pattern_names_the_files_that_it_drops_and_a_revision_that_has_them(start):
+def test_a_new_pattern_drops_stored_files_only_once_it_is_confirmed(start):
     hosts, host = start(SOCKET, "--program-version=1")
     Client(hosts.leader()).do("os.makedirs('sub/cache')").do(write("sub/cache/a")).do(write("cache"))
-    host.flags.append("--ignore=cache/")
+    updated = another(hosts)
+    updated.flags += ["--ignore=cache/", "--ignore=unused"]
+    updated.start()
+    assert 'would drop "sub/cache" from' in until("the refusal", lambda: updated.report()["unfit"])
+    assert len(hosts.candidates()) == 1 and Client(host).do("")
+    stop(updated)
+    host.flags += ["--ignore=cache/", "--confirm-ignore=cache/"]
     restart(hosts, host)
-    report = host.report()
-    (warning,), revision = report["warnings"], report["upgrades"][-1]["revision"]
-    assert 'drops "sub/cache" from' in warning and f"--rev {revision}" in warning and warning in host.wrapper.log()
+    revision = host.report()["upgrades"][-1]["revision"]
+    assert f'drops "sub/cache" from the stored files; `outrigger files export --rev {revision}`' in host.wrapper.log()
     assert (hosts.export(f"--rev={revision}") / "sub/cache/a").exists()
     assert sorted(str(path.name) for path in hosts.export().rglob("*")) == ["cache", "sub"]
     Client(host).do("os.rename('sub/cache', 'sub/kept')")
@@ -146,9 +154,17 @@ def test_a_program_that_waits_for_an_import_starts_only_on_files_of_its_own_clus
     hosts.files("accept", "--files-owner=reapplied")
     Client(hosts.leader()).do("assert open('page').read() == 'real'")
 
-    hosts.outrigger("del", f"{PREFIX}owner")
-    until("the mark", lambda: hosts.members[0].call("kv/range", key=b64(f"{PREFIX}owner")).get("kvs"))
-    Client(restart(hosts, host)).do("assert open('page').read() == 'real'")
+
+@pytest.mark.gate
+def test_files_that_are_added_to_a_cluster_again_wait_for_a_choice(start):
+    hosts, host = start(SOCKET, "--files-owner=uid/1")
+    Client(hosts.leader()).do(write("page"))
+    stop(host)
+    host.flags[-1] = "--files-owner=uid/5"
+    host.start()
+    assert "outrigger files accept" in blocked(host) and not host.program_pid()
+    hosts.files("accept", "--files-owner=uid/5")
+    Client(hosts.leader()).do("assert os.path.exists('page')")
 
 
 @pytest.mark.gate
@@ -160,7 +176,7 @@ def test_the_first_run_converts_format_1_and_keeps_every_file(start, site):
     member, recorded = hosts.members[0], "outrigger.dev/files/_/"
     for key in keys_below(member, recorded):
         name = base64.b64decode(key["key"]).decode().replace(recorded, PREFIX)
-        member.call("kv/put", key=b64(name), value=key.get("value", ""))
+        forge(member, b64(name), key.get("value", ""))
     before = contents(hosts.export())
     assert head(hosts)["format"] == 1 and len(before["large.bin"]) == 70009 and keys_below(member, f"{PREFIX}slots/")
 

@@ -1,5 +1,6 @@
 //! `outrigger elect` and `elect-hook`: turns their arguments into the options of `outrigger-wrapper`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use outrigger_connect::default_to_etcdctl;
@@ -23,11 +24,17 @@ pub(super) async fn elect(flags: EndpointArgs, args: ElectArgs) -> Result<u8, Cl
 
 fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
     let ElectArgs { name, command, ttl, value, socket, init_container, stored, startup } = args;
-    let ignore = ignore(&stored.ignore)?;
+    let (confirmed_ignore, ignore) = (ignore(&stored.confirm_ignore)?, ignore(&stored.ignore)?);
+    // A pod's socket is on a volume of its own.
+    let set_aside = stored.set_aside.or_else(|| Some(socket.as_ref()?.parent()?.to_owned()));
     let files = stored.files.map(|root| outrigger_replicator::Options {
         election: name.clone(),
         root,
         ignore,
+        confirmed_ignore,
+        set_aside: set_aside.unwrap_or_else(state_directory),
+        host: wrapper::host_name(),
+        allows_any_host: stored.any_hostname,
         // The operator has made sure that a pod's directory is an emptyDir.
         is_disposable: socket.is_some(),
         routes: stored.gate,
@@ -37,6 +44,7 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         waits_for_import: stored.wait_for_import,
         owner: stored.files_owner,
         program_version: stored.program_version,
+        trial: Duration::from_secs(stored.trial_seconds.into()),
         log: wrapper::log,
     });
     let StartupArgs { startup_probe, startup_delay, startup_period, startup_attempts } = startup;
@@ -51,6 +59,12 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         init_containers: init_container,
         startup,
     })
+}
+
+/// Where this user's programs keep their state.
+fn state_directory() -> PathBuf {
+    let given = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    given.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".local/state")).join("outrigger")
 }
 
 pub(super) fn hook(verb: HookVerb) -> Result<(), CliError> {

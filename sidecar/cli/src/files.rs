@@ -21,6 +21,7 @@ pub(crate) async fn run(endpoints: &Endpoints, verb: FilesVerb, output: &mut Out
             }
             FilesVerb::Import(args) => import(endpoints, args, output).await,
             FilesVerb::Accept(of) => accept(endpoints, of, output).await,
+            FilesVerb::Remove { of, yes } => remove(endpoints, of, yes, output).await,
         }
     };
     // Dropping the command removes its temporary files.
@@ -84,6 +85,24 @@ async fn accept(endpoints: &Endpoints, of: ElectionArg, output: &mut Output) -> 
     let owner = of.files_owner.ok_or_else(|| CliError::Usage(outside.to_owned()))?;
     let Head { count, bytes, .. } = transfer::accept(endpoints, &of.election, owner).await?;
     Ok(output.line(&format!("accepted {count} entries, {bytes} bytes"))?)
+}
+
+async fn remove(
+    endpoints: &Endpoints,
+    of: ElectionArg,
+    yes: bool,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let ElectionArg { election, files_owner } = of;
+    if !yes {
+        return Err(CliError::Usage(format!(
+            "this deletes all stored files of the election {election:?}: keep a copy with `outrigger files export`, and then pass --yes"
+        )));
+    }
+    let revision = transfer::remove(endpoints, &election, files_owner).await?;
+    Ok(output.line(&format!(
+        "removed the files of the election {election:?}; revision {revision} has them until it is compacted"
+    ))?)
 }
 
 pub(crate) fn ignore(patterns: &[String]) -> Result<Ignore, CliError> {

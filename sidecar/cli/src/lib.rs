@@ -29,6 +29,7 @@ mod status;
 mod terminal;
 mod txn;
 mod txn_syntax;
+mod unread;
 mod wal_dump;
 mod watch;
 
@@ -68,6 +69,7 @@ pub fn main(cli: Cli) -> ExitCode {
         Err(error) if error.is_closed_pipe() => ExitCode::SUCCESS,
         Err(error) => {
             complain(&error);
+            unread::discard();
             ExitCode::from(error.exit_code())
         }
     }

@@ -18,11 +18,27 @@ pub const MAX_BYTES: u64 = 25 << 30;
 pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
 /// It is `true` if another container mounts a persistent volume of the program. It is no flag, for the same reason.
 pub const SHARED_VOLUME_VARIABLE: &str = "OUTRIGGER_FILES_SHARED_VOLUME";
+/// For how many seconds a new version must stay up after it has passed its probes. It is no flag, for the same reason.
+pub const TRIAL_VARIABLE: &str = "OUTRIGGER_FILES_TRIAL_SECONDS";
+/// The processes of a probe have this variable. What the program sends them does not end the trial of a new version.
+pub const PROBE_VARIABLE: &str = "OUTRIGGER_IS_PROBE";
 /// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.
 pub const PRINT_COMMAND_VARIABLE: &str = "OUTRIGGER_PRINT_COMMAND";
 
 /// Begins a line with which a step of `kubectl outrigger adopt` asks for a pod to be deleted, so that its program stops as usual.
 pub const STOP_POD: &str = "stop the pod ";
+
+/// The value of [`OWNER_VARIABLE`] for a RaftCluster whose spec has had `files` since this generation.
+#[must_use]
+pub fn owner_mark(uid: &str, generation: i64) -> String {
+    format!("{uid}/{generation}")
+}
+
+/// Whether the RaftCluster with this mark has existed without `files`. Its program may then have run without the files that are stored.
+#[must_use]
+pub fn is_added_later(mark: &str) -> bool {
+    mark.rsplit_once('/').is_some_and(|(_, generation)| generation != "1")
+}
 
 /// What one step of `kubectl outrigger adopt` has transferred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +74,7 @@ pub struct Report {
     pub stored_at: i64,
     /// Why the program has not started, or why its responses have been waiting for several seconds.
     pub blocked: Option<String>,
-    /// Files that a failover would lose or that are no longer stored, a change that was undone, and a quota that is too small. Each is a sentence with its remedy.
+    /// Files that a failover would lose, a change that was undone, and a quota that is too small. Each is a sentence with its remedy.
     pub warnings: Vec<String>,
     /// What would make storing faster. It is no fault.
     pub advice: Option<String>,
@@ -74,12 +90,14 @@ pub struct Report {
 
 /// The start of another version of the program than the previous run had.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Upgrade {
     /// The value of `--program-version`.
     pub version: String,
     /// A revision that has the files as the previous version left them.
     pub revision: i64,
+    /// When the next version started, none of this one's changes had been stored.
+    pub is_unstored: bool,
 }
 
 /// Paths that are not stored. The patterns are those of `.gitignore`.

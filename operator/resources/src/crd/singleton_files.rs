@@ -11,16 +11,23 @@ use super::meta_schema::TimeSchema;
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct FilesSpec {
-    /// The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
+    /// The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay only while no other pod has led.
     #[schemars(length(min = 1, max = 63))]
     pub volume: String,
     /// Stores the whole volume, so that the container can mount several of its `subPath`s, each of which must be a directory. Stored paths and the patterns of `ignore` then begin with the `subPath`. Without it, the container mounts the volume once, and that directory is stored. It cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub whole_volume: Option<bool>,
-    /// Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A new pattern drops the stored files that it matches, and the status names them.
+    /// Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A pod stays out of the election while a new pattern matches stored files, unless `confirmIgnore` lists it too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub ignore: Vec<String>,
+    /// The patterns of `ignore` that may drop files which are stored already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    pub confirm_ignore: Vec<String>,
+    /// Lets the program run under another host name than in its last run, although a stored path has that name. Without it, such a pod stays out of the election, because a program that names its data after its host, as RabbitMQ does, would start empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub any_hostname: Option<bool>,
     /// While no files are stored, the program waits for `outrigger files import` instead of starting with none. It also waits if the stored files are those of a deleted RaftCluster, until they are replaced or `outrigger files accept` keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_import: Option<bool>,
@@ -69,7 +76,7 @@ pub struct FilesStatus {
     /// Why the program has not started, or why its output is waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,
-    /// A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, a change in a standby that was undone, and a quota that is too small.
+    /// A database outside the directory, a change in a standby that was undone, and a quota that is too small.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Which files are slow to store, and what would help.
@@ -115,6 +122,9 @@ pub struct UpgradeStatus {
     pub version: String,
     /// A revision that has the files as they were before it started.
     pub revision: i64,
+    /// None of its changes was stored, so the next version has started on those files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unstored: Option<bool>,
 }
 
 /// The name of the container port that the clients of a port of the leader Service connect to: the gate's, or else the program's own.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use outrigger_gate::Route;
-use outrigger_settings::files::{OWNER_VARIABLE, SHARED_VOLUME_VARIABLE};
+use outrigger_settings::files::{OWNER_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -34,6 +34,15 @@ pub(crate) struct StoredArgs {
     /// Do not store the paths that match this pattern of .gitignore. Repeatable
     #[arg(long, value_name = "PATTERN", requires = "files")]
     pub(crate) ignore: Vec<String>,
+    /// Let this pattern of --ignore drop files that are stored already. Repeatable
+    #[arg(long, value_name = "PATTERN", requires = "ignore")]
+    pub(crate) confirm_ignore: Vec<String>,
+    /// Run the program here even if a stored path has the name of the host on which it has run last
+    #[arg(long, requires = "files")]
+    pub(crate) any_hostname: bool,
+    /// Where to keep the files that a restore or an import replaces [default: outrigger in $XDG_STATE_HOME, or in ~/.local/state]
+    #[arg(long, value_name = "DIR", requires = "files")]
+    pub(crate) set_aside: Option<PathBuf>,
     /// If no files are stored, wait for `outrigger files import` instead of starting with none
     #[arg(long, requires = "files")]
     pub(crate) wait_for_import: bool,
@@ -43,6 +52,9 @@ pub(crate) struct StoredArgs {
     /// Names the program's version, so that the revision before an upgrade is recorded
     #[arg(long, hide = true, requires = "files")]
     pub(crate) program_version: Option<String>,
+    /// For how long a new version must stay up before its changes are stored without any output
+    #[arg(long, hide = true, env = TRIAL_VARIABLE, default_value_t = 10)]
+    pub(crate) trial_seconds: u32,
 }
 
 #[derive(Debug, Subcommand)]
@@ -59,8 +71,16 @@ pub(crate) enum FilesVerb {
     },
     /// Store the files of a program that is stopped
     Import(ImportArgs),
-    /// Let a RaftCluster with waitForImport start on the files that a deleted one has left
+    /// Let a RaftCluster start on the files that a deleted one, or an earlier use of spec.singleton.files, has left
     Accept(ElectionArg),
+    /// Delete the stored files. A running program is stopped, and every candidate keeps its directory
+    Remove {
+        #[command(flatten)]
+        of: ElectionArg,
+        /// Confirm the deletion
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -4,7 +4,9 @@
 //! directory has held, and `position` the election and the latest cut, as JSON. `index` has the hashes of a recent cut.
 //! The program may own all of that, so no write there follows a symbolic link.
 
+mod ignored;
 mod owner;
+mod replaced;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write as _};
@@ -29,7 +31,6 @@ use crate::swap::swap_within;
 const ORIGIN: &str = "origin";
 const POSITION: &str = "position";
 const INDEX: &str = "index";
-const REPLACED: &str = "replaced";
 /// The three numbers of a position take at most this much, so a padded record can overwrite any other in one call.
 const NUMBERS_BYTES: usize = 60;
 
@@ -214,13 +215,6 @@ impl Directory {
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> Result<Arc<Monitor>, CaptureError> {
         Monitor::new(self.scope.clone(), meter, wake)
-    }
-
-    /// An unused directory for files that must not be removed.
-    #[must_use]
-    pub fn place_aside(&self) -> Option<PathBuf> {
-        let paths = (1..u32::MAX).map(|number| mark(&self.scope.root, &format!("{REPLACED}-{number}")));
-        paths.into_iter().find(|path| Self::status_of(path).is_err())
     }
 
     /// The state that the directory had when its index was written.

@@ -6,6 +6,7 @@
 mod calls;
 mod hold;
 mod survey;
+mod trial;
 mod unseen;
 mod writes;
 
@@ -64,6 +65,8 @@ pub(crate) struct State {
     /// The directory that the latest cut has read.
     root: Option<Inode>,
     mode: Mode,
+    /// See [`trial`].
+    is_on_trial: bool,
     writes: Writes,
     /// Written files that are not on a lasting disk. Any change of a name empties it, and so does each survey.
     not_lasting: HashSet<Inode>,
@@ -99,6 +102,7 @@ impl Monitor {
             ledger: Ledger::default(),
             root: None,
             mode: Mode::Open,
+            is_on_trial: false,
             writes: Writes::default(),
             not_lasting: HashSet::new(),
             held: Vec::new(),
@@ -153,6 +157,7 @@ impl Monitor {
     pub fn after_store(&self, waiter: Waiter) {
         let mut state = self.lock();
         let evidence = self.evidence(&mut state);
+        state.is_on_trial = false;
         let verdict = state.ledger.submit((Instant::now(), waiter), evidence, lease_clock());
         let is_gathered = state.is_gathered();
         drop(state);

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 
@@ -22,6 +22,9 @@ const NO_COOKIE: [u8; 8] = [0xff; 8];
 
 /// A connection from the gate's address to the program's.
 pub(crate) type Connection = [SocketAddr; 2];
+
+/// A socket of IP, with its own address and its peer's.
+pub(crate) type Ends = (u64, [(IpAddr, u16); 2]);
 
 /// Sockets are named by their inode numbers.
 #[derive(Debug)]
@@ -123,6 +126,20 @@ pub fn can_identify_sockets() -> [bool; 2] {
         io::Result::Ok(diagnostics.unix_peer(rustix::fs::fstat(&one)?.st_ino).is_some())
     };
     [tcp(), unix()].map(|found| found.unwrap_or(false))
+}
+
+pub(crate) fn tcp_ends() -> impl Iterator<Item = Ends> {
+    let tables = [procfs::net::tcp(), procfs::net::tcp6()].into_iter().flatten().flatten();
+    tables.map(|it| (it.inode, [it.local_address, it.remote_address].map(canonical)))
+}
+
+pub(crate) fn udp_ends() -> impl Iterator<Item = Ends> {
+    let tables = [procfs::net::udp(), procfs::net::udp6()].into_iter().flatten().flatten();
+    tables.map(|it| (it.inode, [it.local_address, it.remote_address].map(canonical)))
+}
+
+pub(crate) const fn canonical(address: SocketAddr) -> (IpAddr, u16) {
+    (address.ip().to_canonical(), address.port())
 }
 
 /// Asks the kernel about one socket at a time (sock_diag(7)).

@@ -102,7 +102,8 @@ pub fn adopt_journals(root: &Path, paths: &[PathBuf]) -> Result<(), DirectoryErr
 }
 
 /// The database to which a file of this name would belong.
-pub(crate) fn database_of(path: &Path) -> Option<&Path> {
+#[must_use]
+pub fn database_of(path: &Path) -> Option<&Path> {
     let bytes = path.as_os_str().as_bytes();
     let stem = [WAL, INDEX, JOURNAL].into_iter().find_map(|suffix| bytes.strip_suffix(suffix.as_bytes()))?;
     let name = stem.rsplit(|byte| *byte == b'/').next()?;

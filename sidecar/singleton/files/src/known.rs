@@ -43,6 +43,12 @@ pub enum Refusal {
          `outrigger files import`. To start empty instead, remove the directory of every candidate; on Kubernetes, delete all pods"
     )]
     Missing,
+    /// Only the keys that record earlier runs are left.
+    #[error(
+        "the cluster records that files were stored for this election, but no longer has them: restore a backup, or pass the last leader's \
+         directory to `outrigger files import`. To start empty instead, run `outrigger files remove`"
+    )]
+    Lost,
     /// The keys or the members' volumes were rolled back.
     #[error(
         "the cluster has the files as of change {stored}, but change {known} was acknowledged: to keep that, pass a copy of the last \

@@ -90,8 +90,8 @@ impl<K: Keyspace> Adoption<'_, K> {
             capture.take_roughly()?;
         }
         let changed_bytes = capture.tree.staged_bytes();
-        let writer = &mut Writer::new(store.keys.clone(), fence, head_revision);
-        let revision = store.store_capture(writer, &mut capture, quota).await?;
+        let (token, writer) = (fence.token, &mut Writer::new(store.keys.clone(), fence, head_revision));
+        let revision = store.store_capture((writer, token), &mut capture, quota).await?;
         let mut draft = tempfile::NamedTempFile::new_in(self.scratch)?;
         capture.tree.write_index(provenance(writer.head_revision()), Ok(BufWriter::new(&mut draft)))?;
         draft.persist(self.scratch.join(INDEX)).map_err(|failed| failed.error)?;
@@ -117,6 +117,10 @@ impl<K: Keyspace> Adoption<'_, K> {
             election: self.store.election.clone(),
             root: self.root.to_owned(),
             ignore: self.ignore.clone(),
+            confirmed_ignore: Ignore::default(),
+            set_aside: self.scratch.to_owned(),
+            host: String::new(),
+            allows_any_host: true,
             is_disposable: true,
             routes: Vec::new(),
             is_gate_only: true,
@@ -125,6 +129,7 @@ impl<K: Keyspace> Adoption<'_, K> {
             waits_for_import: false,
             owner: None,
             program_version: None,
+            trial: Duration::ZERO,
             log,
         };
         let files = Files::new(options, self.store.keyspace.clone(), false)?;
@@ -191,6 +196,11 @@ impl<K: Keyspace> Adoption<'_, K> {
         let (head, head_revision) = self.store.head_for_import(true).await?;
         if head.cut > 0 {
             return Ok((Stage::Finished, unchanged));
+        }
+        if self.store.has_had_files(&mut give_up_after(ATTEMPTS)).await? {
+            return Err(FilesError::NotAdoptable(
+                "the cluster has had files, and has lost them: restore a backup first",
+            ));
         }
         unchanged.push(Condition::Modified(self.store.keys.head(), head_revision));
         Ok((Stage::Copying, unchanged))

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use outrigger_capture::{Directory, Monitor};
 use outrigger_gate::Route;
 use outrigger_seccomp::{Observation, Thread, check_filter};
-use outrigger_settings::files::Ignore;
+use outrigger_settings::files::{Ignore, is_added_later};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -15,6 +16,7 @@ use crate::keyspace::Keyspace;
 use crate::run::Run;
 use crate::status::Status;
 use crate::store::Store;
+use crate::succession::Succession;
 
 /// What is stored, and how.
 #[derive(Clone, Debug)]
@@ -25,6 +27,14 @@ pub struct Options {
     pub root: PathBuf,
     /// The paths in it that are not stored.
     pub ignore: Ignore,
+    /// The patterns among them that may drop files which are stored.
+    pub confirmed_ignore: Ignore,
+    /// Where the files go that a restore or an import has replaced.
+    pub set_aside: PathBuf,
+    /// The host's name, as the program sees it.
+    pub host: String,
+    /// The program may run here even if a stored path has the name of the previous run's host.
+    pub allows_any_host: bool,
     /// Its files may be replaced even if no earlier run has put them there, as those of an emptyDir.
     pub is_disposable: bool,
     /// The gate's ports.
@@ -39,8 +49,10 @@ pub struct Options {
     pub waits_for_import: bool,
     /// See [`Store::owner`].
     pub owner: Option<String>,
-    /// The revision before the first run of each version is recorded.
+    /// The first run after another version's is [on trial](Monitor::begin_trial), and the revision before it is recorded.
     pub program_version: Option<String>,
+    /// For how long such a run must stay up after it has passed its probes.
+    pub trial: Duration,
     /// Writes a line of the wrapper's log.
     pub log: fn(&str),
 }
@@ -60,6 +72,7 @@ pub struct Files<K> {
     /// The next run's monitor. A node has few inotify instances, and a standby must not find that out only at the failover.
     pub(crate) spare: Mutex<Option<Arc<Monitor>>>,
     pub(crate) observation: Observation,
+    pub(crate) succession: Mutex<Succession>,
     pub(crate) directory_thread: OnceLock<Thread>,
     /// A run that this thread has not begun yet.
     pub(crate) next_run: Arc<Mutex<Option<Run>>>,
@@ -91,12 +104,23 @@ impl<K: Keyspace> Files<K> {
             wanted: Arc::default(),
             spare: Mutex::default(),
             observation,
+            succession: Mutex::default(),
             directory_thread: OnceLock::new(),
             next_run: Arc::default(),
             has_next_run: Notify::new(),
         };
         files.next_monitor()?;
         Ok(Arc::new(files))
+    }
+
+    /// Says that the run with this token has ended with all its changes stored, so that its ignored files still fit them.
+    pub fn note_finished(&self, token: i64) {
+        self.directory.note_finished(token);
+    }
+
+    /// Whether the program starts only on files that were stored, imported or accepted for this RaftCluster.
+    pub(crate) fn needs_own_files(&self) -> bool {
+        self.options.waits_for_import || self.options.owner.as_deref().is_some_and(is_added_later)
     }
 
     /// The monitor that the standby watches the directory with, and that the next run will have.

@@ -71,6 +71,7 @@ impl<K: Keyspace> Files<K> {
             let next_run = self.next_run.lock().take();
             if let Some(run) = next_run {
                 self.serve(run, &mut mirror).await;
+                standby.review_soon();
             } else if let Err(error) = standby.attempt(&mut mirror).await {
                 standby.warn(format!("this standby cannot follow the stored files: {error}"));
             }
@@ -100,7 +101,8 @@ impl<K: Keyspace> Files<K> {
         monitor.end();
         let Some(error) = failure else { return };
         (self.options.log)(&outrigger_text::error_chain(&error));
-        let gives_way = matches!(error, FilesError::Superseded(_) | FilesError::Deleted);
+        let gives_way =
+            matches!(error, FilesError::Superseded(_) | FilesError::Deleted | FilesError::Objection(_));
         stage.send_replace(if gives_way { Stage::Superseded } else { Stage::Failed });
         // The program has the directory until it has been stopped.
         drop(aborted.await);

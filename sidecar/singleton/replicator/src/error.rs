@@ -44,9 +44,12 @@ pub enum FilesError {
         /// Why, and the remedy.
         refusal: Refusal,
     },
-    /// Another client has deleted the head.
+    /// The files were removed.
     #[error("the stored files were deleted")]
     Deleted,
+    /// The program would not get here what the previous run had.
+    #[error("the program is not started, because {0}")]
+    Objection(String),
     /// An import needs permission to replace them.
     #[error(
         "the election {election:?} has files already ({count} entries, {bytes} bytes): pass --replace to give them up"

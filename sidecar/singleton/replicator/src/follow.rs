@@ -121,13 +121,7 @@ impl<K: Keyspace> Follower<'_, K> {
             Start::Replace => directory.remember(|_| held).map(|()| None)?,
             Start::SetAside => directory.place_aside(),
         };
-        let mirror = Mirror::place((staging, loaded), witness, provenance, aside.clone())?;
-        if let Some(aside) = aside.filter(|aside| aside.exists()) {
-            (self.files.options.log)(&format!(
-                "the stored files are of a restore or an import, so those of the previous run are kept in {aside:?}: remove that once \
-                 it is not needed"
-            ));
-        }
+        let mirror = Mirror::place((staging, loaded), witness, provenance, aside)?;
         directory.remember(|_| held)?;
         Ok(mirror)
     }

@@ -5,6 +5,7 @@ use outrigger_files::{Cut, Fence, Head, LoadError, Writer};
 
 use crate::error::FilesError;
 use crate::keyspace::Keyspace;
+use crate::last_run::LastRun;
 use crate::store::{Store, give_up_after};
 use crate::{random_origin, unix_time};
 
@@ -36,7 +37,7 @@ impl<K: Keyspace> Store<K> {
     /// Stores the staged changes as one cut. Returns the revision from which on the cluster has them.
     pub(crate) async fn store_capture(
         &mut self,
-        writer: &mut Writer,
+        (writer, token): (&mut Writer, i64),
         capture: &mut Capture,
         quota: u64,
     ) -> Result<i64, FilesError> {
@@ -53,6 +54,9 @@ impl<K: Keyspace> Store<K> {
         let revision = writer.head_revision();
         self.advance(writer, &mut cut, capture, on_failure).await?;
         self.claim(on_failure).await?;
+        let host = self.recorded_run(on_failure).await?.and_then(|run| run.host);
+        let imported = self.recording(&LastRun { token, host, is_import: true });
+        self.commit(writer, imported, on_failure).await?;
         self.return_surplus(writer, &mut capture.tree, quota, on_failure).await?;
         Ok(revision)
     }
@@ -72,6 +76,7 @@ pub async fn import<K: Keyspace>(
     let quota = store.keyspace.quota().await.unwrap_or(u64::MAX);
     let had_files = head.cut > 0;
     capture.tree.supersede(head);
-    store.store_capture(&mut Writer::new(store.keys.clone(), fence, head_revision), capture, quota).await?;
+    let (token, mut writer) = (fence.token, Writer::new(store.keys.clone(), fence, head_revision));
+    store.store_capture((&mut writer, token), capture, quota).await?;
     Ok(had_files)
 }

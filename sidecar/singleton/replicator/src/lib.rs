@@ -12,17 +12,20 @@ mod error;
 mod follow;
 mod import;
 mod keyspace;
+mod last_run;
 mod members;
 mod node;
 mod owner;
 mod prepare;
 mod quota;
+mod removal;
 mod replicate;
 mod run;
 mod session;
 mod standby;
 mod status;
 mod store;
+mod succession;
 #[cfg(test)]
 mod tests;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outrigger_capture::Monitor;
-use outrigger_files::{Head, Refusal};
+use outrigger_files::{Head, Position, Refusal};
 use outrigger_mirror::Mirror;
 use outrigger_settings::singleton::ELECTION;
 use tokio::time::sleep;
@@ -14,6 +14,7 @@ use crate::candidate::Files;
 use crate::error::{Failure, FilesError};
 use crate::follow::Follower;
 use crate::keyspace::Keyspace;
+use crate::last_run::LastRun;
 use crate::owner::foreign_files;
 use crate::standby::Standby;
 use crate::store::{OnFailure, Store};
@@ -62,16 +63,20 @@ impl<K: Keyspace> Files<K> {
             }
             let stored =
                 head.as_ref().and_then(|head| Head::parse(&head.value).ok()).filter(|head| head.cut > 0);
-            if let Some(stored) = stored.filter(|_| self.options.waits_for_import)
+            if let Some(stored) = stored.as_ref().filter(|_| self.needs_own_files())
                 && !store.is_owner(&mut on_failure).await?
             {
-                self.status.block(&foreign_files(&stored));
+                self.status.block(&foreign_files(stored));
                 sleep(IMPORT_PAUSE).await;
                 continue;
             }
             store.claim(&mut on_failure).await?;
+            let stored = stored.unwrap_or_default();
+            let last = store.last_run(&stored, &mut on_failure).await?;
+            let position = Position { cluster: moment.cluster, origin: stored.origin, cut: stored.cut };
+            self.clear_ignored(position, last.as_ref(), mirror)?;
             let follower = Follower { files: self, store, monitor: Arc::clone(monitor), moment };
-            match self.take_over(follower, mirror.take(), &mut on_failure).await {
+            match self.take_over(follower, mirror.take(), last, &mut on_failure).await {
                 Ok(Some(prepared)) => return Ok(prepared),
                 Ok(None) => {}
                 Err(error @ FilesError::Refused { refusal: Refusal::Other, .. }) => return Err(error),
@@ -82,8 +87,10 @@ impl<K: Keyspace> Files<K> {
                 Err(error) => return Err(error),
             }
             let began = std::time::Instant::now();
+            let has_had_files = store.has_had_files(&mut on_failure).await?;
             while began.elapsed() < DAMAGE_PAUSE
                 && store.get(store.keys.head(), &mut on_failure).await? == head
+                && store.has_had_files(&mut on_failure).await? == has_had_files
             {
                 sleep(IMPORT_PAUSE).await;
             }
@@ -108,6 +115,7 @@ impl<K: Keyspace> Files<K> {
         &self,
         mut follower: Follower<'_, K>,
         mut earlier: Option<Mirror>,
+        last: Option<LastRun>,
         on_failure: OnFailure<'_>,
     ) -> Result<Option<Prepared>, FilesError> {
         let warn = |doubt: String| {
@@ -117,6 +125,12 @@ impl<K: Keyspace> Files<K> {
         earlier.as_mut().and_then(Mirror::check).map(warn);
         let mut mirror = follower.catch_up(earlier, false, on_failure).await?;
         let Head { cut, generation, .. } = *mirror.tree.head();
+        if cut == 0 && follower.store.has_had_files(on_failure).await? {
+            return Err(FilesError::Refused {
+                path: self.directory.root().to_owned(),
+                refusal: Refusal::Lost,
+            });
+        }
         if cut == 0 && self.options.waits_for_import {
             let election = &self.options.election;
             let flag = if election == ELECTION { String::new() } else { format!(" --election {election:?}") };
@@ -125,7 +139,7 @@ impl<K: Keyspace> Files<K> {
             ));
             return Ok(None);
         }
-        // The previous leader may have left garbage, or another client deleted keys. Only a listing shows which.
+        // The previous leader may have left garbage, and a restore may have left keys out. Only a listing shows which.
         let has_unfinished_cut = mirror.provenance.next_revision <= follower.moment.revision;
         if !mirror.tree.is_new()
             && (has_unfinished_cut
@@ -138,6 +152,11 @@ impl<K: Keyspace> Files<K> {
             warn(doubt);
             mirror = follower.catch_up(Some(mirror), true, on_failure).await?;
         }
+        if let Some(objection) = self.review(&mirror, last.as_ref()) {
+            self.status.note_fault(Some(objection.clone()));
+            return Err(FilesError::Objection(objection));
+        }
+        self.move_replaced()?;
         mirror.prepare_run()?;
         Ok(Some(Prepared {
             dropped: mirror.ignored_paths(),

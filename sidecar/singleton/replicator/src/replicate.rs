@@ -15,9 +15,11 @@ use tokio::time::{sleep, timeout};
 use crate::candidate::Files;
 use crate::error::{Failure, FilesError};
 use crate::keyspace::Keyspace;
+use crate::last_run::LastRun;
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
 use crate::store::Store;
+use crate::succession::Succession;
 use crate::unix_time;
 
 /// How soon a change is stored if no output waits for it.
@@ -26,7 +28,7 @@ const CUT_INTERVAL: Duration = Duration::from_millis(100);
 const UNWANTED_SHARE: u32 = 10;
 /// A cut waits for the clients of the previous one for as long as that has taken, but at most this long.
 const MAX_GATHERING: Duration = Duration::from_millis(10);
-/// How often a leader checks for an import and for deleted keys, and updates its warnings.
+/// How often a leader checks for an import, and updates its warnings.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const AUDIT_INTERVAL: Duration = Duration::from_secs(3600);
 /// The pause after a failed cut, and how far it grows while the failure needs a person.
@@ -81,13 +83,26 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         // This proves that nobody has written since the files were read.
         let revision = replicator.commit(Transaction::default()).await?;
         replicator.advance(&mut cleanup).await?;
+        let mut is_new_version = false;
         if !dropped.is_empty() {
             files.status.note_dropped(&dropped, revision);
-            replicator.record_version(revision, true).await?;
+            is_new_version = replicator.record_version(revision, head_revision, true).await?;
         }
         replicator.store_changes(false).await?;
         if dropped.is_empty() {
-            replicator.record_version(revision.max(replicator.writer.head_revision()), false).await?;
+            let revision = revision.max(replicator.writer.head_revision());
+            is_new_version = replicator.record_version(revision, head_revision, false).await?;
+        }
+        let run = LastRun {
+            token: replicator.fence.token,
+            host: Some(files.options.host.clone()),
+            is_import: false,
+        };
+        replicator.commit(replicator.store.recording(&run)).await?;
+        *files.succession.lock() = Succession::default();
+        // Without the filter, nothing tells whether the program has sent anything.
+        if is_new_version && !files.options.is_gate_only {
+            replicator.monitor.begin_trial();
         }
         let Head { count, bytes, .. } = *replicator.capture.tree.head();
         (files.options.log)(&format!(
@@ -98,6 +113,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     /// Stores changes until this process may not do so any more.
     pub(crate) async fn run(mut self) -> Result<Infallible, FilesError> {
+        self.await_trial().await?;
         let [mut checked_at, mut audited_at, mut sliced_at] = [Instant::now(); 3];
         loop {
             let pause = CUT_INTERVAL.max(self.held_for * UNWANTED_SHARE).min(CHECK_INTERVAL);
@@ -112,24 +128,32 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             if audits {
                 sliced_at = Instant::now();
             }
-            let mut result = Ok(());
             if audits
                 || self.capture.tree.has_changes()
                 || self.monitor.has_waiters()
                 || !self.monitor.is_quiet()
             {
-                result = self.store_changes(audits).await;
+                self.store_changes(audits).await?;
             }
-            if result.is_ok() && checked_at.elapsed() >= CHECK_INTERVAL {
-                result = self.check().await;
+            if checked_at.elapsed() >= CHECK_INTERVAL {
+                self.check().await?;
                 checked_at = Instant::now();
             }
-            if let Err(FilesError::Deleted) = result {
-                self.writer = Writer::new(self.store.keys.clone(), self.fence.clone(), 0);
-                result = self.store_again().await;
-            }
-            result?;
         }
+    }
+
+    /// Stores nothing while the run is on trial, but notices an import.
+    async fn await_trial(&mut self) -> Result<(), FilesError> {
+        while self.monitor.is_on_trial() {
+            if timeout(CHECK_INTERVAL, self.files.wanted.notified()).await.is_err() {
+                self.files.check_disk();
+                self.check_fence().await?;
+            }
+            self.monitor.check().map_err(FilesError::Calls)?;
+        }
+        // The notification that has ended the trial also asks for the first cut.
+        self.files.wanted.notify_one();
+        Ok(())
     }
 
     /// Stores all changes so far, and releases the output that has waited for them.
@@ -227,14 +251,8 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
             self.quota,
             self.files.observation,
         );
-        let Ok(count) = self.store.count(tree.head().generation, &mut Err).await else { return Ok(()) };
         if !self.check_fence().await? {
             return Ok(());
-        }
-        // If another client has deleted the mark, the next run would wait for an import.
-        drop(self.store.claim(&mut Err).await);
-        if count != self.capture.tree.key_count() {
-            return self.store_again().await;
         }
         let on_failure = &mut report_to(&self.files.status);
         self.store.return_surplus(&mut self.writer, &mut self.capture.tree, self.quota, on_failure).await?;
@@ -242,32 +260,31 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         Ok(())
     }
 
-    /// The directory is now the only whole copy.
-    async fn store_again(&mut self) -> Result<(), FilesError> {
-        self.capture.restart();
-        self.advance(&mut Cut::before_generation(self.capture.tree.head(), &self.store.keys)).await?;
-        (self.files.options.log)(
-            "warning: another client has deleted or added keys of the stored files: storing all files again",
-        );
-        self.store_changes(false).await
-    }
-
     /// A new version may migrate the schema and then fail, so the revision before its first run is recorded before it starts. So is the
-    /// last one that has files which are about to be dropped.
-    async fn record_version(&mut self, revision: i64, drops_files: bool) -> Result<(), FilesError> {
-        let Some(version) = self.files.options.program_version.clone() else { return Ok(()) };
+    /// last one that has files which are about to be dropped. `changed_at` is the head's revision from before this run.
+    ///
+    /// Returns whether the previous run had another version.
+    async fn record_version(
+        &mut self,
+        revision: i64,
+        changed_at: i64,
+        drops_files: bool,
+    ) -> Result<bool, FilesError> {
+        let Some(version) = self.files.options.program_version.clone() else { return Ok(false) };
         let key = self.store.keys.versions();
         let recorded =
             self.store.get(key.clone(), &mut report_to(&self.files.status)).await?.unwrap_or_default();
         let mut upgrades: Vec<Upgrade> = serde_json::from_slice(&recorded.value).unwrap_or_default();
-        if drops_files || upgrades.last().is_none_or(|last| last.version != version) {
-            upgrades.push(Upgrade { version, revision });
+        let previous = upgrades.last_mut().filter(|last| last.version != version);
+        let is_new = previous.map(|it| it.is_unstored = changed_at <= it.revision).is_some();
+        if drops_files || is_new || upgrades.is_empty() {
+            upgrades.push(Upgrade { version, revision, is_unstored: false });
             upgrades.drain(..upgrades.len().saturating_sub(MAX_UPGRADES));
             let value = serde_json::to_vec(&upgrades).unwrap_or_default();
             self.commit(Transaction::beside_files(Operation::Put { key, value })).await?;
         }
         self.files.status.update(|report| report.upgrades = upgrades);
-        Ok(())
+        Ok(is_new)
     }
 
     fn report_head(&self) {

@@ -99,6 +99,17 @@ impl Session {
         self.barrier.monitor.lead_until(deadline);
     }
 
+    /// Whether this is the first run of a new version, and none of its changes may be stored yet.
+    #[must_use]
+    pub fn is_on_trial(&self) -> bool {
+        self.barrier.monitor.is_on_trial()
+    }
+
+    /// The program has shown that it works, so its changes are stored from now on.
+    pub fn end_trial(&self) {
+        self.barrier.monitor.end_trial();
+    }
+
     /// What the gate's responses wait for.
     #[must_use]
     pub fn barrier(&self) -> Stored {

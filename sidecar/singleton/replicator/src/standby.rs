@@ -9,7 +9,7 @@ use crate::candidate::Files;
 use crate::error::FilesError;
 use crate::follow::Follower;
 use crate::keyspace::Keyspace;
-use crate::store::{Store, give_up_after};
+use crate::store::{Store, give_up_after, name_of};
 
 /// Repairs and failed attempts take at most one part in this many of the time.
 const RETRY_SHARE: u32 = 10;
@@ -17,6 +17,8 @@ const RETRY_SHARE: u32 = 10;
 const ATTEMPTS: u32 = 100;
 /// One attempt can fail because another process changes the directory just then. This many in a row make the standby unfit.
 const UNFIT_AFTER: u32 = 2;
+/// Looking through all names takes at most one part in this many of the time.
+const REVIEW_SHARE: u32 = 100;
 /// The same warning is not logged more often.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
@@ -27,13 +29,22 @@ pub(crate) struct Standby<'a, K> {
     failures: u32,
     /// An unverified directory is left alone until then.
     retry_at: Instant,
+    /// The names are not looked through again until then.
+    review_at: Instant,
     /// The last warning, and when it was logged.
     warned: Option<(String, Instant)>,
 }
 
 impl<'a, K: Keyspace> Standby<'a, K> {
     pub(crate) fn new(files: &'a Files<K>) -> Self {
-        Self { files, store: files.store.clone(), failures: 0, retry_at: Instant::now(), warned: None }
+        Self {
+            files,
+            store: files.store.clone(),
+            failures: 0,
+            retry_at: Instant::now(),
+            review_at: Instant::now(),
+            warned: None,
+        }
     }
 
     /// Brings the directory up to date, and finds out whether this node could serve it.
@@ -52,10 +63,33 @@ impl<'a, K: Keyspace> Standby<'a, K> {
             Ok(()) if !is_due && self.failures > 0 => {}
             Ok(()) | Err(_) => {
                 self.failures = 0;
-                status.note_fault(mirror.as_ref().and_then(Mirror::unwatched).map(ToString::to_string));
+                self.review(mirror.as_ref()).await;
+                let unwatched = mirror.as_ref().and_then(Mirror::unwatched).map(ToString::to_string);
+                status.note_fault(unwatched.or_else(|| self.files.succession.lock().objection.clone()));
             }
         }
         updated
+    }
+
+    /// A run has ended, or was refused.
+    pub(crate) fn review_soon(&mut self) {
+        self.review_at = Instant::now();
+    }
+
+    /// Finds out now what a takeover would object to. While the cluster does not respond, the earlier result stands.
+    async fn review(&mut self, mirror: Option<&Mirror>) {
+        let Some(mirror) = mirror.filter(|_| Instant::now() >= self.review_at) else { return };
+        let Ok(last) = self.store.last_run(mirror.tree.head(), &mut Err).await else { return };
+        if last.is_none()
+            && let Ok(candidates) = self.store.candidates(&mut Err).await
+            && let Some(leader) =
+                candidates.kvs.first().filter(|it| it.create_revision == mirror.tree.head().writer)
+        {
+            self.files.succession.lock().leader = Some(name_of(leader));
+        }
+        let began = Instant::now();
+        self.files.review(mirror, last.as_ref());
+        self.review_at = began + began.elapsed() * REVIEW_SHARE;
     }
 
     /// Brings the directory up to date.
@@ -89,6 +123,9 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         if head.format != FORMAT || head.cut == 0 {
             return Ok(false);
         }
+        if !files.succession.lock().is_cleared && Instant::now() >= self.retry_at {
+            files.clear_ignored(stored, store.last_run(&head, &mut Err).await?.as_ref(), mirror)?;
+        }
         let is_due = match mirror.as_ref().filter(|mirror| mirror.is_verified()) {
             Some(mirror) => !mirror.tree.precedes(&head) || mirror.tree.head().cut < head.cut,
             None => Instant::now() >= self.retry_at,
@@ -99,7 +136,7 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         // A takeover says why the files are refused.
         if !is_due
             || files.directory.known().start(stored).is_err()
-            || (files.options.waits_for_import && !store.is_owner(&mut Err).await.unwrap_or(false))
+            || (files.needs_own_files() && !store.is_owner(&mut Err).await.unwrap_or(false))
         {
             return Ok(false);
         }
@@ -107,6 +144,7 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         let (earlier, mut follower) = (mirror.take(), Follower { files, store, monitor, moment });
         let was_verified = earlier.as_ref().is_some_and(Mirror::is_verified);
         let latest = mirror.insert(follower.catch_up(earlier, false, &mut give_up_after(ATTEMPTS)).await?);
+        files.move_replaced()?;
         if latest.is_verified() {
             files.status.note_current(asked_at);
         }

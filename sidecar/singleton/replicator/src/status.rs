@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 const STALL: Duration = Duration::from_secs(5);
 /// A call that has waited this long can make a probe time out.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(250);
-/// For how long dropped files and undone changes are a warning. They stay in the log.
-const DROPPED_FOR: Duration = Duration::from_secs(3600);
+/// For how long an undone change is a warning. It stays in the log.
+const UNDONE_FOR: Duration = Duration::from_secs(3600);
 /// How many files are named for each kind of warning.
 pub(crate) const NAMED_FILES: usize = 3;
-/// How many dropped paths the log names, and how many the report does.
-const NAMED_DROPPED: [usize; 2] = [100, 10];
+/// How many dropped paths the log names.
+const NAMED_DROPPED: usize = 100;
 
 const STUCK: &str = "a call on the directory does not return: check the node's disk";
 
@@ -35,7 +35,6 @@ struct Shared {
     report: Report,
     failing_since: Option<Instant>,
     monitor: Option<Arc<Monitor>>,
-    dropped: Option<(Instant, String)>,
     /// Why this leader has given way.
     given_way: Option<String>,
     node: Node,
@@ -92,7 +91,7 @@ impl Status {
         let shared = self.shared.lock();
         let mut report = shared.report.clone();
         let (node, monitor) = (&shared.node, shared.monitor.clone());
-        let undone = node.undone.iter().filter(|(since, _)| since.elapsed() < DROPPED_FOR);
+        let undone = node.undone.iter().filter(|(since, _)| since.elapsed() < UNDONE_FOR);
         report.warnings.extend(undone.map(|(_, text)| text.clone()));
         (report.limitations, report.unfit) = (node.limitations.clone(), shared.unfit());
         let fault =
@@ -220,22 +219,13 @@ impl Status {
         }
     }
 
-    /// A new pattern of `ignore` drops these paths, which this revision still has.
+    /// A pattern of `ignore` drops these paths, which this revision still has.
     pub(crate) fn note_dropped(&self, paths: &[PathBuf], revision: i64) {
-        let [for_log, for_report] = NAMED_DROPPED.map(|count| {
-            let named: Vec<String> = paths.iter().take(count).map(|path| format!("{path:?}")).collect();
-            let more = paths.len() - named.len();
-            let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-            format!(
-                "a new ignore pattern drops {}{rest} from the stored files: if that is a mistake, `outrigger files export --rev {revision}` \
-                 has them until that revision is compacted",
-                named.join(", ")
-            )
-        });
-        (self.log)(&format!("warning: {for_log}"));
-        let mut shared = self.shared.lock();
-        shared.report.warnings.push(for_report.clone());
-        shared.dropped = Some((Instant::now(), for_report));
+        (self.log)(&format!(
+            "a pattern of ignore drops {} from the stored files; `outrigger files export --rev {revision}` has them until that revision \
+             is compacted",
+            name_paths(paths, NAMED_DROPPED)
+        ));
     }
 
     /// `needed` is what the quota counts for the files.
@@ -278,12 +268,7 @@ impl Status {
         });
         let advice = opaque.into_iter().chain(mapped).next();
         let mut shared = self.shared.lock();
-        let dropped = shared
-            .dropped
-            .iter()
-            .filter(|(since, _)| since.elapsed() < DROPPED_FOR)
-            .map(|(_, text)| text.clone());
-        let warnings: Vec<String> = dropped.chain(outside).chain(unreported).chain(crowded).collect();
+        let warnings: Vec<String> = outside.chain(unreported).chain(crowded).collect();
         for warning in warnings.iter().filter(|warning| !shared.report.warnings.contains(warning)) {
             (self.log)(&format!("warning: {warning}"));
         }
@@ -293,6 +278,13 @@ impl Status {
         shared.report.warnings = warnings;
         shared.report.advice = advice;
     }
+}
+
+/// The first few paths, and how many more there are.
+pub(crate) fn name_paths(paths: &[PathBuf], count: usize) -> String {
+    let named: Vec<String> = paths.iter().take(count).map(|path| format!("{path:?}")).collect();
+    let more = paths.len() - named.len();
+    if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
 }
 
 /// A fault keeps its beginning for as long as one follows another.

@@ -48,7 +48,8 @@ impl<K: Keyspace> Store<K> {
         on_failure: OnFailure<'_>,
     ) -> Result<T, Failure> {
         loop {
-            match request(&mut self.keyspace).await {
+            // A request's future is large, and each caller's would otherwise contain it.
+            match Box::pin(request(&mut self.keyspace)).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => pause_after(failure, on_failure).await?,
             }

@@ -41,6 +41,10 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
         election: "job".to_owned(),
         root: root.to_owned(),
         ignore: Ignore::new(&["*.tmp".to_owned()]).unwrap(),
+        confirmed_ignore: Ignore::default(),
+        set_aside: root.with_extension("replaced"),
+        host: "host".to_owned(),
+        allows_any_host: false,
         is_disposable: false,
         routes: Vec::new(),
         is_gate_only: false,
@@ -49,6 +53,7 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
         waits_for_import: false,
         owner: None,
         program_version: None,
+        trial: std::time::Duration::ZERO,
         log: |line| LOG.with_borrow_mut(|log| log.push(line.to_owned())),
     };
     Candidate { files: Files::new(options, keyspace.clone(), true).unwrap(), mirror: None }

@@ -8,6 +8,8 @@
 
 #[forbid(unsafe_code)]
 mod call;
+#[forbid(unsafe_code)]
+mod destination;
 mod filter;
 #[forbid(unsafe_code)]
 mod handover;

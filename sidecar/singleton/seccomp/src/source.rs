@@ -1,12 +1,14 @@
 //! The wrapper's side of one helper: the calls of the processes below that helper, and the requests to its [`Tracer`](crate::Tracer).
 
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock};
 
 use rustix::event::{PollFd, PollFlags, poll};
 
 use crate::call::{Call, Reported};
+use crate::destination::Destinations;
 use crate::filter::Observation;
 use crate::handover::{Handover, receive_listener};
 use crate::listener::{Listener, Response};
@@ -30,6 +32,7 @@ pub struct Source {
 pub struct Notification {
     source: Arc<Source>,
     id: u64,
+    destinations: Destinations,
     /// The caller.
     pub thread: Thread,
     /// What it is about to do.
@@ -78,7 +81,8 @@ impl Source {
             let (id, thread) = (received.id, Thread(received.pid));
             match Reported::decode(received.data.nr.into(), received.data.args) {
                 Some(Reported::Call(call)) => {
-                    decide(Notification { source: Arc::clone(self), id, thread, call })
+                    let destinations = Destinations::decode(received.data.nr.into(), received.data.args);
+                    decide(Notification { source: Arc::clone(self), id, destinations, thread, call });
                 }
                 Some(Reported::Handler(address)) if may_fail_calls(thread, address) => {
                     self.request(Request::Trace { id, thread });
@@ -109,6 +113,14 @@ impl Source {
 }
 
 impl Notification {
+    /// Where each message of a send goes. `None` stands for the peer that the socket is connected to.
+    ///
+    /// # Errors
+    /// If the caller's memory cannot be read, or an address is not one of IP.
+    pub fn destinations(&self) -> io::Result<Vec<Option<SocketAddr>>> {
+        self.destinations.read(self.thread)
+    }
+
     /// Lets the call go on. The filter's probe has shown that the kernel takes every kind of response.
     pub fn respond(self, response: Response) {
         drop(self.source.listener.get().map(|listener| listener.respond(self.id, response)));

@@ -1,16 +1,18 @@
-//! `outrigger files import`: stores a directory as one cut.
+//! `outrigger files import`: stores a directory as one cut. `files remove` replaces the files with nothing in the same way.
 //!
 //! It holds a leased key meanwhile. Every transaction of the leader requires that key to be absent, so the leader's program is stopped
 //! and acknowledges nothing more, and no run starts before the import has ended.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outrigger_capture::Capture;
 use outrigger_connect::{Endpoints, first_answer};
 use outrigger_files::{Condition, Fence, Head, LimitError};
 use outrigger_proto::etcdserverpb as pb;
-use outrigger_replicator::{Keyspace as _, Members, Store, compare, give_up_after, put};
+use outrigger_replicator::{
+    Failure, FailureKind, FilesError, Keyspace as _, Members, Store, compare, give_up_after, put,
+};
 use pb::lease_client::LeaseClient;
 
 use super::{archive, source};
@@ -19,6 +21,8 @@ use crate::options::ImportOptions;
 
 /// If the import is killed, the program stays down for this long.
 const TTL: Duration = Duration::from_secs(15);
+/// How long an import waits for a new cluster, whose pods may have to pull their images.
+const FORMATION: Duration = Duration::from_secs(300);
 /// With the pauses between them, these attempts outlast an election.
 const ATTEMPTS: u32 = 100;
 
@@ -42,6 +46,7 @@ pub struct Imported {
 pub async fn import(endpoints: &Endpoints, args: &ImportOptions) -> Result<Imported, TransferError> {
     let mut store = Store::new(Members::noting(endpoints, args.note), &args.election);
     store.owner.clone_from(&args.owner);
+    await_cluster(&mut store, args).await?;
     let (head, _) = store.head_for_import(args.replace).await.map_err(failed)?;
     let work = archive::work_directory()?;
     // A mistake must not stop the running program, so the source is read first.
@@ -52,18 +57,73 @@ pub async fn import(endpoints: &Endpoints, args: &ImportOptions) -> Result<Impor
         return Err(failed(LimitError::Quota { needed, others: 0, quota }));
     }
 
+    let store_source =
+        async |store: &mut Store<Members>, fence| store_source(store, args, &mut capture, fence).await;
+    exclusively(&mut store, endpoints, store_source).await
+}
+
+/// Deletes the election's files. Returns the last revision that has them.
+///
+/// # Errors
+/// If none are stored, an import is running, or a request fails.
+pub async fn remove(
+    endpoints: &Endpoints,
+    election: &str,
+    owner: Option<String>,
+) -> Result<i64, TransferError> {
+    let mut store = Store::new(Members::new(endpoints), election);
+    store.owner = owner;
+    if !store.has_keys().await.map_err(failed)? {
+        return Err(failed(FilesError::NothingStored(election.to_owned())));
+    }
+    let remove = async |store: &mut Store<Members>, fence: Fence| {
+        let revision = fence.token;
+        store.remove(fence).await.map(|()| revision).map_err(failed)
+    };
+    exclusively(&mut store, endpoints, remove).await
+}
+
+/// A RaftCluster that has just been applied has no leader yet, and the member in this pod may not even listen.
+async fn await_cluster(store: &mut Store<Members>, args: &ImportOptions) -> Result<(), TransferError> {
+    let (began, mut is_noted) = (Instant::now(), false);
+    let mut is_forming = |failure: Failure| {
+        let may_form = args.owner.is_some() || failure.to_string().contains("no leader");
+        let patience = if may_form { FORMATION } else { Duration::from_millis(250) };
+        if failure.kind != FailureKind::Temporary || began.elapsed() >= patience {
+            return Err(failure);
+        }
+        if may_form && !std::mem::replace(&mut is_noted, true) {
+            (args.note)(&format!(
+                "waiting up to {} minutes for the cluster: {failure}",
+                FORMATION.as_secs() / 60
+            ));
+        }
+        Ok(())
+    };
+    store.get(store.keys.head(), &mut is_forming).await.map(drop).map_err(failed)
+}
+
+/// Does the work while this process holds the import's key.
+async fn exclusively<T>(
+    store: &mut Store<Members>,
+    endpoints: &Endpoints,
+    work: impl AsyncFnOnce(&mut Store<Members>, Fence) -> Result<T, TransferError>,
+) -> Result<T, TransferError> {
     let grant = pb::LeaseGrantRequest { id: 0, ttl: TTL.as_secs().cast_signed() };
     let grant = async |members: &mut Members| {
         members.call(async |channel| LeaseClient::new(channel).lease_grant(grant).await).await
     };
     let lease = store.retry(grant, &mut give_up_after(ATTEMPTS)).await.map_err(failed)?.into_inner().id;
     keep_alive(Members::new(endpoints), lease)?;
-    let stored = store_source(&mut store, args, &mut capture, lease).await;
+    let done = match acquire(store, lease).await {
+        Ok(fence) => work(store, fence).await,
+        Err(error) => Err(error),
+    };
     let revoke =
         async |channel| LeaseClient::new(channel).lease_revoke(pb::LeaseRevokeRequest { id: lease }).await;
     // If this fails, the lease expires.
     drop(store.keyspace.call(revoke).await);
-    stored
+    done
 }
 
 /// Makes the stored files those of the RaftCluster with the mark `owner`.
@@ -80,9 +140,8 @@ async fn store_source(
     store: &mut Store<Members>,
     args: &ImportOptions,
     capture: &mut Capture,
-    lease: i64,
+    fence: Fence,
 ) -> Result<Imported, TransferError> {
-    let fence = acquire(store, lease).await?;
     let revision = fence.token;
     let release = pb::DeleteRangeRequest { key: fence.key.clone().into(), ..Default::default() };
     let release = pb::TxnRequest {

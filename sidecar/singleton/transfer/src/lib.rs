@@ -16,6 +16,6 @@ mod unpack;
 pub use adoption::{Adoption, adoption};
 pub use error::TransferError;
 pub use export::{Export, export, status};
-pub use import::{Imported, accept, import};
+pub use import::{Imported, accept, import, remove};
 pub use options::ImportOptions;
 pub use tunnel::{Tunnel, connect};

@@ -90,7 +90,20 @@ impl Supervisor<'_> {
     }
 
     /// Stores the last changes, for as long as this process leads and makes progress. Then it sends the last responses.
-    pub(super) async fn store_last_changes(&self, session: &Session, clients: Clients, held: &Leadership) {
+    ///
+    /// Returns whether they are stored.
+    pub(super) async fn store_last_changes(
+        &self,
+        session: &Session,
+        clients: Clients,
+        held: &Leadership,
+    ) -> bool {
+        if session.is_on_trial() {
+            log(
+                "this version has ended before it has sent anything, so the stored files stay as they were before it started",
+            );
+            return false;
+        }
         loop {
             let deadline = self.state.borrow().deadlines(held.token).kill;
             session.lead_until(deadline);
@@ -98,15 +111,16 @@ impl Supervisor<'_> {
                 break;
             }
             if tokio::time::timeout(TICK, session.drain()).await.is_ok() {
-                return clients.finish().await;
+                clients.finish().await;
+                return true;
             }
         }
         // That was logged already.
-        if session.stage() == Stage::Superseded {
-            return;
+        if session.stage() != Stage::Superseded {
+            log(
+                "the last changes of the files may not be stored; nothing that depends on them has been acknowledged",
+            );
         }
-        log(
-            "the last changes of the files may not be stored; nothing that depends on them has been acknowledged",
-        );
+        false
     }
 }

@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use outrigger_settings::files::PROBE_VARIABLE;
 use rustix::process::{Pid, Signal};
 
 use super::state::Response;
@@ -91,13 +92,14 @@ fn run_for(request: Request, command: Vec<OsString>) -> Result<()> {
     }
 }
 
-/// Replaces this process, unless the command is empty. `timeout` applies if it is a network probe.
+/// Replaces this process, unless the command is empty. Only a probe has a `timeout`, which applies if it is a network probe.
 fn exec(command: &[OsString], timeout: Option<u32>) -> Result<()> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     // `main` has disabled them, and the program would inherit that.
     rustix::thread::disable_transparent_huge_pages(false).unwrap_or_default();
-    let timeout = timeout.map(|timeout| (TIMEOUT_VARIABLE, timeout.to_string()));
-    let source = Command::new(program).args(arguments).envs(timeout).exec();
+    let of_probe =
+        |timeout: u32| [(TIMEOUT_VARIABLE, timeout.to_string()), (PROBE_VARIABLE, "true".to_owned())];
+    let source = Command::new(program).args(arguments).envs(timeout.into_iter().flat_map(of_probe)).exec();
     Err(WrapperError::Exec { program: program.clone(), source })
 }
 

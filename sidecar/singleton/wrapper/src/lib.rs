@@ -187,13 +187,18 @@ async fn stand_by(
     Ok(())
 }
 
+/// The name that the program sees too.
+#[must_use]
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
 fn candidacy(args: &Options) -> Candidacy {
-    let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
     let pod_ip = args.socket.as_ref().and_then(|_| std::env::var("OUTRIGGER_POD_IP").ok()?.parse().ok());
     Candidacy {
         entrances: args.routes().iter().filter_map(|route| route.entrance(pod_ip)).collect(),
         election: args.name.clone(),
-        name: args.value.clone().unwrap_or_else(host),
+        name: args.value.clone().unwrap_or_else(host_name),
         is_in_pod: args.socket.is_some(),
         // The exit of PID 1 has ended all processes of the container's previous run, so nobody has to wait for its lease.
         key_file: args.socket.as_ref().filter(|_| processes::is_init()).map(|it| it.with_extension("key")),

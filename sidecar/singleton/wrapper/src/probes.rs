@@ -2,6 +2,7 @@
 //!
 //! The kubelet cannot tell when a program has started: to it, the standby has been ready all along. So the wrapper runs the startup,
 //! readiness and liveness probes in turn, each until it passes. It retries sooner than the kubelet would, because clients are waiting.
+//! For the same reason, only the liveness probe waits for its initial delay.
 
 #[cfg(test)]
 mod tests;
@@ -71,20 +72,20 @@ impl Probes {
     /// `start` is when the program started.
     pub(super) fn new(startup: &Startup, container: Option<&Container>, start: Duration) -> Self {
         let period = seconds(startup.startup_period);
-        let first_at = start + seconds(startup.startup_delay);
+        let counts_from = start + seconds(startup.startup_delay);
         let startup = (!startup.startup_probe.is_empty()).then(|| Probe {
             kind: Kind::Startup,
             command: startup.startup_probe.clone(),
-            first_at,
+            first_at: start,
             period,
             timeout: container.and_then(|container| container.startup_timeout).map_or(period, seconds),
             successes: 1,
-            last_at: first_at.saturating_add(period.saturating_mul(startup.startup_attempts)),
+            last_at: counts_from.saturating_add(period.saturating_mul(startup.startup_attempts)),
         });
         let later = |kind: Kind, probe: &singleton::Probe| Probe {
             kind,
             command: probe.command.iter().map(OsString::from).collect(),
-            first_at: start + seconds(probe.delay),
+            first_at: if kind == Kind::Liveness { start + seconds(probe.delay) } else { start },
             period: seconds(probe.period),
             timeout: seconds(probe.timeout),
             successes: probe.successes,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use outrigger_files::Fence;
 use outrigger_gate::Gate;
 use outrigger_replicator::{Session, Stage, Stored};
+use outrigger_settings::files::PROBE_VARIABLE;
 use outrigger_settings::singleton::Phase;
 use outrigger_text::error_chain;
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
@@ -127,7 +128,9 @@ impl<'a> Supervisor<'a> {
                 state.files_phase = Some(Phase::Stopping);
             });
             self.guests.dismiss_commands().await;
-            self.store_last_changes(&session, clients, held).await;
+            if self.store_last_changes(&session, clients, held).await {
+                files.note_finished(held.token);
+            }
             end
         };
         session.end().await;
@@ -158,6 +161,9 @@ impl<'a> Supervisor<'a> {
             probes: Probes::new(&self.args.startup, container.as_ref(), now()),
             probe: None,
             probe_logged_at: now(),
+            logged_probe: None,
+            trial: self.args.files.as_ref().map(|files| files.trial),
+            passed_at: None,
             pre_stop: None,
             audit: (!processes::can_stop_any()).then(Audit::default),
             is_denial_logged: false,
@@ -207,6 +213,12 @@ struct Active<'a> {
     probes: Probes,
     probe: Option<Pid>,
     probe_logged_at: Duration,
+    /// The probe that the log has last named as failing.
+    logged_probe: Option<Kind>,
+    /// For how long a new version must stay up. It is `None` once the program has.
+    trial: Option<Duration>,
+    /// When it had passed all its probes.
+    passed_at: Option<Duration>,
     pre_stop: Option<Pid>,
     audit: Option<Audit>,
     is_denial_logged: bool,
@@ -224,6 +236,7 @@ impl Active<'_> {
         seen.has_busy_clients = self.direct_clients(&seen);
         let was_ending = self.run.cause().is_some();
         let action = self.run.step(&seen);
+        self.judge_trial(seen.is_stopping);
         if let Some(signal) = self.held_signal.take_if(|_| self.run.is_drained()) {
             report(self.program.signal_main(signal));
         }
@@ -237,7 +250,7 @@ impl Active<'_> {
             Action::RunPreStop => {
                 let hook = self.state.borrow().container.as_ref().map(|it| it.pre_stop.clone());
                 let words = Vec::from_iter(hook.into_iter().flatten().map(OsString::from));
-                self.pre_stop = start_helper(&words, Stdio::inherit());
+                self.pre_stop = start_helper(&words, false, Stdio::inherit());
             }
             Action::TerminateMain => report(self.program.signal_main(Signal::TERM)),
             Action::TerminateAll => report(self.program.terminate_all()),
@@ -289,6 +302,17 @@ impl Active<'_> {
         clients.is_busy() && self.files_stage() == Stage::Serving
     }
 
+    /// A version works once it has passed its probes and stayed up. If its pod is deleted before that time is over, it has not failed either.
+    fn judge_trial(&mut self, is_stopping: bool) {
+        if self.probes.awaited().is_some() || self.run.cause().is_some() {
+            return;
+        }
+        let passed_at = *self.passed_at.get_or_insert_with(now);
+        if self.trial.take_if(|trial| is_stopping || now() >= passed_at + *trial).is_some() {
+            self.session.inspect(|session| session.end_trial());
+        }
+    }
+
     fn has_clients(&self) -> bool {
         self.gate.is_some() && !self.run.is_drained()
     }
@@ -302,16 +326,20 @@ impl Active<'_> {
     }
 
     fn step_probes(&mut self) {
+        if let Some(kind) = self.logged_probe.take_if(|kind| self.probes.awaited() != Some(*kind)) {
+            log(&format!("the program has passed its {} probe", kind.name()));
+        }
         match self.probes.step(now()) {
             probes::Action::Wait => {}
             probes::Action::Abort => self.probe.into_iter().for_each(kill_helper),
             probes::Action::Start(words) => {
                 let is_logged = now() >= self.probe_logged_at + PROBE_LOG_INTERVAL;
                 if let Some(kind) = self.probes.awaited().filter(|_| is_logged) {
-                    self.probe_logged_at = now();
+                    (self.probe_logged_at, self.logged_probe) = (now(), Some(kind));
                     log(&format!("the program has not passed its {} probe yet", kind.name()));
                 }
-                self.probe = start_helper(&words, if is_logged { Stdio::inherit() } else { Stdio::null() });
+                self.probe =
+                    start_helper(&words, true, if is_logged { Stdio::inherit() } else { Stdio::null() });
                 if self.probe.is_none() {
                     self.probes.finished(false, now());
                 }
@@ -409,11 +437,11 @@ impl Audit {
 }
 
 /// Starts a probe or a hook, unless its command is empty.
-fn start_helper(words: &[OsString], errors: Stdio) -> Option<Pid> {
+fn start_helper(words: &[OsString], is_probe: bool, errors: Stdio) -> Option<Pid> {
     words.first()?;
     let mut command = processes::child(words, &Scheduling::default());
     // The supervisor enforces the timeout.
-    command.env(TIMEOUT_VARIABLE, u32::MAX.to_string());
+    command.env(TIMEOUT_VARIABLE, u32::MAX.to_string()).envs(is_probe.then_some((PROBE_VARIABLE, "true")));
     let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors).spawn();
     started
         .map(|child| Pid::from_child(&child))

@@ -48,6 +48,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     try_join!(gitea.roll_to_new_patterns(), postgres.roll_to_local_traffic())?;
     check("a rolling update").await?;
 
+    gitea.fail_after_migration().await?;
+    check("a failed migration").await?;
+
     gitea.write_aside().await?;
     let both = [(&gitea.cluster, &gitea.writers), (&postgres.cluster, &postgres.writers)];
     cut_active_nodes(&both).await?;

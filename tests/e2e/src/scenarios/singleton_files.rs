@@ -260,10 +260,11 @@ impl Notes<'_> {
         without_failures(kubectl, "a deletion", delete).await
     }
 
-    /// The new version changes the files and exits, and the guide's commands undo that.
+    /// The new version changes the files, sends a request and exits, so its changes are stored. Then the guide's commands undo that.
     async fn fail_rollout(&self, written: &[Note]) -> Result<()> {
         let good = self.cluster.cluster().await?.spec.template;
-        let bad = template("echo migrated >/pb_data/schema; exit 3", &json!({"emptyDir": {}}))?;
+        let script = "echo migrated >/pb_data/schema; /busybox wget -qO- http://127.0.0.1:2381/; exit 3";
+        let bad = template(script, &json!({"emptyDir": {}}))?;
         let fail = async {
             self.cluster.patch(&json!({"template": bad})).await?;
             let revision = wait::until_ok("the revision before the handover", CHANGE, async || {

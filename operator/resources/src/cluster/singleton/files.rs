@@ -3,7 +3,7 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use outrigger_settings::files::{OWNER_VARIABLE, Report};
+use outrigger_settings::files::{OWNER_VARIABLE, Report, owner_mark};
 
 use super::{latency, nodes};
 use crate::cluster::build::has_files;
@@ -30,7 +30,7 @@ pub fn owner(cluster: &RaftCluster, set: Option<&StatefulSet>) -> Option<String>
         variable.and_then(|variable| variable.value.clone()).unwrap_or_default()
     });
     let recorded = || cluster.status.as_ref()?.singleton.as_ref()?.files_owner.clone();
-    let new = || Some(format!("{}/{}", cluster.metadata.uid.as_ref()?, cluster.metadata.generation?));
+    let new = || Some(owner_mark(cluster.metadata.uid.as_ref()?, cluster.metadata.generation?));
     live.or_else(recorded).or_else(new)
 }
 
@@ -74,7 +74,11 @@ pub fn observe(
     if !upgrades.is_empty() {
         files.upgrades = upgrades
             .into_iter()
-            .map(|it| UpgradeStatus { version: it.version, revision: it.revision })
+            .map(|it| UpgradeStatus {
+                version: it.version,
+                revision: it.revision,
+                unstored: it.is_unstored.then_some(true),
+            })
             .collect();
     }
     Some(files)
@@ -108,9 +112,13 @@ pub(super) fn find(findings: &mut Findings, status: &SingletonStatus) {
     {
         let kept = "the previous version is kept";
         let revision = upgrade.revision;
-        let text = format!(
-            "{kept} (with the files that the new one may have migrated; revision {revision} has those from before the handover)"
-        );
+        let text = if upgrade.unstored == Some(true) {
+            format!("{kept}, with the files from before the handover")
+        } else {
+            format!(
+                "{kept} (with the files that the new one may have migrated; revision {revision} has those from before the handover)"
+            )
+        };
         findings.reword(kept.to_owned(), text);
     }
 }

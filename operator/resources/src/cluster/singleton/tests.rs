@@ -242,8 +242,11 @@ fn blocked_files_and_a_failed_upgrade_are_in_the_conditions() {
         pod: "orders-1".to_owned(),
         problem: "exited".to_owned(),
     };
-    let [ready, _] = conditions(with("upgrades", upgrades), Decision::Wait(failed));
+    let [ready, _] = conditions(with("upgrades", upgrades), Decision::Wait(failed.clone()));
     assert!(ready.contains("revision 7 has those from before the handover"), "{ready}");
+    let unstored = json!([{"version": "new", "revision": 7, "unstored": true}]);
+    let [ready, _] = conditions(with("upgrades", unstored), Decision::Wait(failed));
+    assert!(ready.contains("is kept, with the files from before the handover"), "{ready}");
 }
 
 #[test]

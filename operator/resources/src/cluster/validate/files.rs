@@ -4,6 +4,7 @@ mod init;
 pub(super) mod routes;
 mod shared;
 
+use outrigger_plan::singleton::STAYS_UP_FOR;
 use outrigger_settings::files::Ignore;
 use serde_json::Value;
 
@@ -31,6 +32,8 @@ pub struct Files {
     pub init_containers: Vec<String>,
     /// Another container can change a persistent volume of the program, where the wrapper does not see it.
     pub shares_volume: bool,
+    /// For how long a new version must stay up, if that is longer than usual.
+    pub trial_seconds: Option<u64>,
 }
 
 pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Files>, Invalid> {
@@ -40,6 +43,11 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
     };
     let invalid = |field: &'static str| move |problem: String| Invalid::Files { field, problem };
     Ignore::new(&files.ignore).map_err(invalid(".ignore"))?;
+    if let Some(pattern) = files.confirm_ignore.iter().find(|pattern| !files.ignore.contains(pattern)) {
+        return Err(invalid(".confirmIgnore")(format!(
+            "{pattern:?} is not in ignore: add it there, or remove it here"
+        )));
+    }
     let volume = directory(&spec.template, container, files);
     let directory =
         volume.map_err(|problem| format!("{:?} {problem}", files.volume)).map_err(invalid(".volume"))?;
@@ -66,6 +74,10 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
         routes: routes::routes(spec),
         init_containers,
         shares_volume: shared::shares_volume(&spec.template, container),
+        trial_seconds: spec
+            .min_ready_seconds
+            .and_then(|seconds| u64::try_from(seconds).ok())
+            .filter(|seconds| *seconds > STAYS_UP_FOR.as_secs()),
     }))
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use super::unseen::Survey;
 use super::{Monitor, State};
 use crate::holders::{mappings_in, other_processes};
 use crate::program::Program;
-use crate::sockets::Diagnostics;
+use crate::sockets::{Diagnostics, tcp_ends};
 use crate::sqlite;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -128,7 +127,7 @@ fn survey_databases(monitor: &Monitor) {
     monitor.lock().written.databases = databases;
 }
 
-fn sockets_of(processes: &[u32]) -> HashSet<u64> {
+pub(super) fn sockets_of(processes: &[u32]) -> HashSet<u64> {
     let of_process = |process: &u32| {
         let list = || {
             let targets = fs::read_dir(format!("/proc/{process}/fd"))?.flatten();
@@ -150,12 +149,8 @@ fn internal_among(suspects: &HashSet<u64>, own: &HashSet<u64>, diagnostics: &Dia
     if internal.len() == suspects.len() {
         return internal;
     }
-    let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
-    let tables = [procfs::net::tcp(), procfs::net::tcp6()].into_iter().flatten().flatten();
-    let connections: HashMap<_, u64> = tables
-        .filter(|entry| own.contains(&entry.inode))
-        .map(|entry| ([canonical(entry.local_address), canonical(entry.remote_address)], entry.inode))
-        .collect();
+    let connections: HashMap<_, u64> =
+        tcp_ends().filter(|(socket, _)| own.contains(socket)).map(|(socket, ends)| (ends, socket)).collect();
     let mirrored =
         connections.iter().filter(|([local, remote], _)| connections.contains_key(&[*remote, *local]));
     internal.extend(mirrored.map(|(_, socket)| *socket).filter(|socket| suspects.contains(socket)));

@@ -47,6 +47,15 @@ fn the_sooner_retries_do_not_shorten_the_time_that_the_startup_probe_allows() {
 }
 
 #[test]
+fn only_the_liveness_probe_waits_for_its_initial_delay() {
+    let delayed = |command: &str| probe(command, 1).map(|probe| singleton::Probe { delay: 30, ..probe });
+    let container =
+        Container { readiness: delayed("ready"), liveness: delayed("live"), ..Container::default() };
+    let ends = run(Probes::new(&startup(&["up"]), Some(&container), Duration::ZERO), 0);
+    assert_eq!(ends, [(Kind::Startup, 0), (Kind::Readiness, 10), (Kind::Liveness, 30_000)]);
+}
+
+#[test]
 fn a_success_threshold_keeps_the_period() {
     let container = Container { readiness: probe("ready", 3), ..Container::default() };
     let ends = run(Probes::new(&startup(&[]), Some(&container), Duration::ZERO), 0);
@@ -57,6 +66,6 @@ fn a_success_threshold_keeps_the_period() {
 fn an_attempt_ends_at_its_timeout_and_not_at_its_period() {
     let container = Container { startup_timeout: Some(2), ..Container::default() };
     let mut probes = Probes::new(&startup(&["up"]), Some(&container), Duration::ZERO);
-    let actions = [999, 1000, 2999, 3000].map(|now| probes.step(millis(now)));
-    assert_eq!(actions, [Action::Wait, Action::Start(vec!["up".into()]), Action::Wait, Action::Abort]);
+    let actions = [0, 1999, 2000].map(|now| probes.step(millis(now)));
+    assert_eq!(actions, [Action::Start(vec!["up".into()]), Action::Wait, Action::Abort]);
 }

@@ -13,7 +13,7 @@ use super::writers::{Writers, ensure_kept, service};
 use super::{ATTEMPT, active_pod, create, exec};
 use crate::kubectl::{Kubectl, tell};
 use crate::seen;
-use crate::subject::{CHANGE, Subject};
+use crate::subject::{CHANGE, Subject, condition};
 
 const HTTP_PORT: u16 = 3000;
 const UDP_PORT: u16 = 5353;
@@ -69,26 +69,64 @@ impl Gitea {
         exec(&self.cluster, &active_pod(&self.cluster).await?, &write).await?;
         self.writers.after_progress().await?;
         // Without the slash, the pattern would match LevelDB's journal too.
-        self.cluster.patch(&json!({"singleton": {"files": {"ignore": ["cache/", "/*.log"]}}})).await?;
-        active_pod(&self.cluster).await?;
-        let revision = wait::until_ok("a warning about the dropped files", CHANGE, async || {
-            let files = self.cluster.status().await?.singleton.and_then(|singleton| singleton.files);
-            let warnings = files.unwrap_or_default().warnings;
+        let (patterns, before) = (["cache/", "/*.log"], active_pod(&self.cluster).await?);
+        self.cluster.patch(&json!({"singleton": {"files": {"ignore": patterns}}})).await?;
+        wait::until_ok("a refusal that names the files", CHANGE, async || {
+            let (_, message) = condition(&self.cluster.status().await?, "Degraded").unwrap_or_default();
             // A directory stands for its files.
             let named = ["cache", "uploads/cache", "000001.log"].map(|name| format!("{name:?}"));
-            let warning = warnings.iter().find(|warning| named.iter().all(|name| warning.contains(name)));
-            let (_, rest) =
-                warning.and_then(|it| it.split_once("--rev ")).with_context(|| format!("{warnings:?}"))?;
-            anyhow::Ok(String::from_iter(rest.chars().take_while(char::is_ascii_digit)))
+            ensure!(
+                message.contains("confirmIgnore") && named.iter().all(|it| message.contains(it)),
+                "{message}"
+            );
+            Ok(())
+        })
+        .await?;
+        self.writers.after_progress().await?;
+        let active = self.cluster.status().await?.singleton.and_then(|singleton| singleton.pod);
+        ensure!(active == Some(before), "the program has moved to {active:?}");
+        self.cluster.patch(&json!({"singleton": {"files": {"confirmIgnore": patterns}}})).await?;
+        active_pod(&self.cluster).await?;
+        let revision = wait::until_ok("the revision before the drop", CHANGE, async || {
+            let files = self.cluster.status().await?.singleton.and_then(|singleton| singleton.files);
+            let upgrades = files.unwrap_or_default().upgrades;
+            anyhow::Ok(upgrades.get(1).with_context(|| format!("{upgrades:?}"))?.revision)
         })
         .await?;
         let kept = self.in_export(&format!("--rev {revision}"), &format!("cat {names}")).await?;
         ensure!(kept == "dropped\n".repeat(dropped.len()), "revision {revision} has {kept:?}");
         self.in_export("", &dropped.map(|name| format!("test ! -e {name}")).join(" && ")).await?;
-        seen(
-            "the status names the files that a new ignore pattern has dropped, and a revision that has them",
-        );
+        seen("a new ignore pattern drops stored files only once it is confirmed, and Gitea serves meanwhile");
         Ok(())
+    }
+
+    /// The new version leaves a schema that this Gitea refuses to run on, and so fails itself.
+    pub(super) async fn fail_after_migration(&self) -> Result<()> {
+        let good = self.cluster.cluster().await?.spec.template;
+        let migration = "UPDATE version SET version = version + 1; ALTER TABLE issue RENAME TO ticket";
+        let mut bad = good.clone();
+        *bad.pointer_mut("/spec/containers/0/command").context("no command")? =
+            json!(["sh", "-c", "sqlite3 /data/data/gitea.db \"$0\" && exec sh /gitea.sh", migration]);
+        self.cluster.patch(&json!({"template": bad})).await?;
+        wait::until_ok("the old version on the old files", CHANGE, async || {
+            let (_, message) = condition(&self.cluster.status().await?, "Stalled").unwrap_or_default();
+            ensure!(message.contains("with the files from before the handover"), "{message}");
+            Ok(())
+        })
+        .await?;
+        self.writers.after_progress().await?;
+        let mut logs = String::new();
+        for pod in ["git-0", "git-1"] {
+            logs += &self
+                .cluster
+                .kubectl
+                .run(&["logs", pod, "-c", "app", "--previous"])
+                .await
+                .unwrap_or_default();
+        }
+        ensure!(logs.contains("newer Gitea"), "the new version has failed before its migration: {logs}");
+        seen("Gitea's old version serves again after the new one has migrated the database and failed");
+        self.cluster.patch(&json!({"template": good})).await
     }
 
     /// Writes without the gate: with `kubectl exec`, also to the database that Gitea is writing, and over UDP.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1 as core;
-use outrigger_settings::files::SHARED_VOLUME_VARIABLE;
+use outrigger_settings::files::{SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
 use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET, VARIABLE};
 use serde_json::{Value, json};
 
@@ -154,6 +154,9 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
     if singleton.files.as_ref().is_some_and(|files| files.shares_volume) {
         prepend(container, "env", json!({"name": SHARED_VOLUME_VARIABLE, "value": "true"}));
     }
+    if let Some(seconds) = singleton.files.as_ref().and_then(|files| files.trial_seconds) {
+        prepend(container, "env", json!({"name": TRIAL_VARIABLE, "value": seconds.to_string()}));
+    }
     set(container, "command", json!(elect(singleton)));
     for route in singleton.files.iter().flat_map(|files| &files.routes) {
         name_port(container, route);
@@ -210,7 +213,7 @@ fn elect(singleton: &Singleton) -> Vec<String> {
         ]);
     }
     // These are flags, because an older wrapper must fail instead of running the program without its files, or without holding its sends.
-    if let Some(Files { spec, directory, routes, init_containers, shares_volume: _ }) = &singleton.files {
+    if let Some(Files { spec, directory, routes, init_containers, .. }) = &singleton.files {
         words.extend([
             format!("--files={}", escape(directory)),
             format!("--program-version={}", singleton.version),
@@ -223,6 +226,10 @@ fn elect(singleton: &Singleton) -> Vec<String> {
         words.extend((spec.gate_only == Some(true)).then(|| "--gate-only".to_owned()));
         words.extend((spec.keep_dumpable == Some(true)).then(|| "--keep-dumpable".to_owned()));
         words.extend(spec.ignore.iter().map(|pattern| format!("--ignore={}", escape(pattern))));
+        words.extend(
+            spec.confirm_ignore.iter().map(|pattern| format!("--confirm-ignore={}", escape(pattern))),
+        );
+        words.extend((spec.any_hostname == Some(true)).then(|| "--any-hostname".to_owned()));
         words.extend((spec.wait_for_import == Some(true)).then(|| "--wait-for-import".to_owned()));
         words.extend(init_containers.iter().map(|name| format!("--init-container={name}")));
     }
