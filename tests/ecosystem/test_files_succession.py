@@ -103,6 +103,13 @@ def test_a_program_whose_paths_name_its_host_runs_under_no_other_name_unless_tol
         stop(second)
 
 
+def test_imported_files_that_name_the_wanted_host_wait_for_a_pod_with_that_name(start, site):
+    hosts, host = start(SOCKET, "--wait-for-import", "--wanted-hostname=mq-0")
+    (site.folder / "old/rabbit@mq-0").mkdir(parents=True)
+    hosts.files("import", site.folder / "old")
+    assert "singleton.hostname" in until("the reason", lambda: host.report()["unfit"]) and not host.program_pid()
+
+
 def test_replaced_files_leave_the_directory_for_any_disk_or_the_program_does_not_start(start):
     hosts, host = start()
     hosts.leader()

@@ -34,6 +34,7 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         confirmed_ignore,
         set_aside: set_aside.unwrap_or_else(state_directory),
         host: wrapper::host_name(),
+        wanted_host: stored.wanted_hostname,
         allows_any_host: stored.any_hostname,
         // The operator has made sure that a pod's directory is an emptyDir.
         is_disposable: socket.is_some(),

@@ -20,6 +20,8 @@ pub const OWNER_VARIABLE: &str = "OUTRIGGER_FILES_OWNER";
 pub const SHARED_VOLUME_VARIABLE: &str = "OUTRIGGER_FILES_SHARED_VOLUME";
 /// For how many seconds a new version must stay up after it has passed its probes. It is no flag, for the same reason.
 pub const TRIAL_VARIABLE: &str = "OUTRIGGER_FILES_TRIAL_SECONDS";
+/// The host name that the operator has asked Kubernetes for, which may not have granted it. It is no flag either.
+pub const HOSTNAME_VARIABLE: &str = "OUTRIGGER_FILES_HOSTNAME";
 /// The processes of a probe have this variable. What the program sends them does not end the trial of a new version.
 pub const PROBE_VARIABLE: &str = "OUTRIGGER_IS_PROBE";
 /// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use outrigger_gate::Route;
-use outrigger_settings::files::{OWNER_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
+use outrigger_settings::files::{HOSTNAME_VARIABLE, OWNER_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -40,6 +40,9 @@ pub(crate) struct StoredArgs {
     /// Run the program here even if a stored path has the name of the host on which it has run last
     #[arg(long, requires = "files")]
     pub(crate) any_hostname: bool,
+    /// The host name that the pod should have
+    #[arg(long, hide = true, env = HOSTNAME_VARIABLE)]
+    pub(crate) wanted_hostname: Option<String>,
     /// Where to keep the files that a restore or an import replaces [default: outrigger in $XDG_STATE_HOME, or in ~/.local/state]
     #[arg(long, value_name = "DIR", requires = "files")]
     pub(crate) set_aside: Option<PathBuf>,

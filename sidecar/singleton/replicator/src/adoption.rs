@@ -120,6 +120,7 @@ impl<K: Keyspace> Adoption<'_, K> {
             confirmed_ignore: Ignore::default(),
             set_aside: self.scratch.to_owned(),
             host: String::new(),
+            wanted_host: None,
             allows_any_host: true,
             is_disposable: true,
             routes: Vec::new(),

@@ -33,6 +33,8 @@ pub struct Options {
     pub set_aside: PathBuf,
     /// The host's name, as the program sees it.
     pub host: String,
+    /// The name that it should have. Imported files may have been written under that one.
+    pub wanted_host: Option<String>,
     /// The program may run here even if a stored path has the name of the previous run's host.
     pub allows_any_host: bool,
     /// Its files may be replaced even if no earlier run has put them there, as those of an emptyDir.

@@ -70,7 +70,8 @@ impl<K: Keyspace> Files<K> {
     /// Finds out why the program must not run here on the mirror's files, and remembers it.
     pub(crate) fn review(&self, mirror: &Mirror, last: Option<&LastRun>) -> Option<String> {
         let host = last.map_or_else(|| self.succession.lock().leader.clone(), |last| last.host.clone());
-        let objection = host.and_then(|host| self.other_host(mirror, &host));
+        let objection =
+            host.iter().chain(&self.options.wanted_host).find_map(|host| self.other_host(mirror, host));
         // An import has brought files that no pattern has applied to yet, and its source still has them.
         let objection = objection
             .or_else(|| self.unconfirmed_drop(mirror).filter(|_| !last.is_some_and(|it| it.is_import)));
@@ -87,7 +88,8 @@ impl<K: Keyspace> Files<K> {
         let path = mirror.names().path_of(&name)?;
         Some(format!(
             "the stored path {path:?} has the name of the host {other:?}, so the program may not find its data on the host {own:?}: \
-             give it the same host name everywhere, or set singleton.files.anyHostname (--any-hostname) if that does not matter"
+             give every host that name (singleton.hostname, from Kubernetes 1.35), or set singleton.files.anyHostname (--any-hostname) if \
+             the name does not matter"
         ))
     }
 

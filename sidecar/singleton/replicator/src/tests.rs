@@ -44,6 +44,7 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
         confirmed_ignore: Ignore::default(),
         set_aside: root.with_extension("replaced"),
         host: "host".to_owned(),
+        wanted_host: None,
         allows_any_host: false,
         is_disposable: false,
         routes: Vec::new(),

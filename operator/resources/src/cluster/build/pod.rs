@@ -6,7 +6,7 @@
 
 mod singleton;
 
-use outrigger_settings::files::OWNER_VARIABLE;
+use outrigger_settings::files::{HOSTNAME_VARIABLE, OWNER_VARIABLE};
 use outrigger_settings::flags;
 use outrigger_settings::pod::{NAME_VARIABLE, PEER_TLS_PATH};
 use serde_json::{Map, Value, json};
@@ -126,7 +126,7 @@ fn share_hostname(template: &mut Value, singleton: &Singleton, name: &str) {
     if singleton.files.is_some()
         && let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index))
     {
-        prepend(container, "env", json!({"name": "OUTRIGGER_FILES_HOSTNAME", "value": name}));
+        prepend(container, "env", json!({"name": HOSTNAME_VARIABLE, "value": name}));
     }
 }
 
