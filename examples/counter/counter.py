@@ -49,6 +49,8 @@ class Handler(BaseHTTPRequestHandler):
             return self.respond(400, b"send a whole number, and an Idempotency-Key of 1 to 100 letters or none")
         try:
             self.respond(200, counter.propose(body, key))
+        except outrigger.KeyReused as error:
+            self.respond(422, str(error).encode())
         except outrigger.ResultLost:
             self.respond(410, b"this request was applied, but its result is no longer available")
         except (TimeoutError, outrigger.OutcomeUnknown) as error:

@@ -178,7 +178,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def propose(self, command: Json) -> None:
         try:
-            result = decode(self.app.propose(encode(command), self.headers.get("Idempotency-Key"), check_key=True))
+            result = decode(self.app.propose(encode(command), self.headers.get("Idempotency-Key")))
             self.respond(ERROR_STATUSES.get(result["error"], 400) if "error" in result else 200, result)
         except ValueError as error:  # The key is invalid, or was used for another command.
             self.respond(422, {"error": str(error)})

@@ -128,7 +128,7 @@ class Handler(BaseHTTPRequestHandler):
             return self.respond(400, {"error": f"send a body of at most {MAX_BODY_BYTES} bytes, with a Content-Length"})
         command = self.rfile.read(int(length))
         try:
-            result = json.loads(ledger.propose(command, self.headers.get("Idempotency-Key"), check_key=True))
+            result = json.loads(ledger.propose(command, self.headers.get("Idempotency-Key")))
         except outrigger.ResultLost:
             self.respond(410, {"error": "this request was processed, but its result is no longer available"})
         except (TimeoutError, outrigger.OutcomeUnknown) as error:

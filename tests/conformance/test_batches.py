@@ -61,9 +61,9 @@ def test_batched_proposals_get_their_own_results_and_errors(language: str, start
     (member,) = start_cluster(1, limit="16MiB")
     replica, client = stalled(language, member)
     # Together they exceed the largest message.
-    pending = [client.send("propose", command=f"fill {size:04000}", key=str(size), check=True) for size in range(600)]
+    pending = [client.send("propose", command=f"fill {size:04000}", key=str(size)) for size in range(600)]
     wait_received(member, 600)
-    reused, repeated = client.send("propose", command="add 1", key="7", check=True), client.send("propose", command="add 1", key="8")
+    reused, repeated = client.send("propose", command="add 1", key="7"), client.send("propose", command=f"fill {8:04000}", key="8")
     until("all proposals", lambda: member.metric(BATCHED) == 602)
     replica.process.child.send_signal(signal.SIGCONT)
     assert [int(each.result(PATIENCE_SECONDS)) for each in pending] == list(range(600))

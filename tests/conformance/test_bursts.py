@@ -59,12 +59,12 @@ def test_proposals_that_time_out_share_a_session_and_the_next_gets_its_own_resul
 def test_a_key_and_its_result_outlast_the_sessions_of_many_processes(language: str, start_cluster) -> None:
     members = start_cluster(3, limit="16MiB")
     replicas = start_replicas([language, "go", "go"], members)
-    assert replicas[0].propose("add 100", key="payment", check=True) == "100"
+    assert replicas[0].propose("add 100", key="payment") == "100"
     script(CROWD, members[1])
     assert sessions(members[0]) > REMEMBERED_SESSIONS
     for caller in replicas[0], Driver(language, members[2], "client"):
-        assert caller.propose("add 100", key="payment", check=True) == "100"
-        fails("key_reused", caller.propose, "add 200", key="payment", check=True)
+        assert caller.propose("add 100", key="payment") == "100"
+        fails("key_reused", caller.propose, "add 200", key="payment")
     assert_agreement(members)
     members[0].save()
     # A rolling update, in which the first replica keeps its state and the others load one.

@@ -18,9 +18,9 @@ TOTALS = [str(100 + total) for total in itertools.accumulate(range(100))]
 
 
 def assert_remembered(caller: Driver) -> None:
-    assert caller.propose("add 100", key="payment", check=True) == "100"
+    assert caller.propose("add 100", key="payment") == "100"
     assert many(caller, ROWS, key="import") == ["ok", *TOTALS]
-    fails("key_reused", caller.propose, "add 200", key="payment", check=True)
+    fails("key_reused", caller.propose, "add 200", key="payment")
     fails("key_reused", caller.propose, "add 0", key="import")
     assert many(caller, ROWS[1:], key="import") == many(caller, ROWS, key="payment") == ["key_reused"]
 

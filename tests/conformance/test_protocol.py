@@ -58,11 +58,25 @@ def test_a_replica_written_from_the_specification_retries_safely_beside_the_libr
 
     for index in 0, 1:
         key = f"saved by {replicas[index].language}"
-        result = replicas[index].propose("add 1", key=key, check=True)
+        result = replicas[index].propose("add 1", key=key)
         members[index].retry("app", "save")
         assert replicas[index].saves() > 0
         replicas = [replica.replaced(V2) for replica in replicas]
         for replica in replicas:
             assert (replica.propose("add 1", key=key), replica.loads()) == (result, 1)
-            fails("key_reused", replica.propose, "add 2", key=key, check=True)
+            fails("key_reused", replica.propose, "add 2", key=key)
+    assert_agreement(members)
+
+
+def test_the_member_compares_the_commands_of_a_client_that_sends_no_digest(start_cluster) -> None:
+    members = start_cluster(4)
+    libraries = start_replicas(LANGUAGES, members[1:], build=V1)
+    minimal = Driver("minimal", members[0]).ready()
+    # It reports its sessions with its first answer.
+    minimal.propose("add 0")
+    assert minimal.propose("add 5", key="order", digest=False) == "5"
+    fails("key_reused", minimal.propose, "add 700", key="order", digest=False)
+    for replica in minimal, *libraries:
+        fails("key_reused", replica.propose, "add 700", key="order")
+        assert (replica.propose("add 5", key="order"), replica.value()) == ("5", 5)
     assert_agreement(members)

@@ -103,8 +103,8 @@ def test_released_features_work_on_the_released_sidecar(start_cluster) -> None:
     members = start_cluster(3, program=released_sidecar())
     for replica, language in zip(start_replicas(LANGUAGES, members), LANGUAGES, strict=True):
         until("a command with a time", lambda replica=replica: replica.propose("context").split()[1] != "0")
-        replica.propose("add 1", key=language, check=True)
-        fails("key_reused", Driver(language, replica.member, "client").propose, "add 2", key=language, check=True)
+        replica.propose("add 1", key=language)
+        fails("key_reused", Driver(language, replica.member, "client").propose, "add 2", key=language)
         assert many(replica, ["add 1"], key=f"import-{language}") == many(replica, ["add 1"], key=f"import-{language}") == ["ok", str(replica.value())]
     assert_agreement(members)
 

@@ -28,19 +28,14 @@ def test_commands_apply_once_across_kills_in_a_mixed_cluster(members: list[Membe
     assert_agreement(members)
 
 
-def test_keys_are_shared_and_checked_on_request(mixed: list[str], members: list[Member]) -> None:
+def test_keys_are_shared_and_their_commands_compared(mixed: list[str], members: list[Member]) -> None:
     replicas = start_replicas(mixed, members)
-    assert replicas[0].propose("add 1", key="checked", check=True) == "1"
-    assert replicas[0].propose("add 1", key="unchecked") == "2"
+    assert replicas[0].propose("add 1", key="order") == "1"
 
     def retry_everywhere() -> None:
         for replica in replicas:
-            assert replica.propose("add 1", key="checked", check=True) == "1"
-            fails("key_reused", replica.propose, "add 7", key="checked", check=True)
-            # Both proposals have to ask for the check.
-            assert replica.propose("add 7", key="checked") == "1"
-            assert replica.propose("add 7", key="unchecked", check=True) == "2"
-            assert replica.value() == 2
+            fails("key_reused", replica.propose, "add 7", key="order")
+            assert (replica.propose("add 1", key="order"), replica.value()) == ("1", 1)
 
     retry_everywhere()
     members[0].save()

@@ -28,12 +28,12 @@ def test_clients_apply_commands_once_across_kills(members: list[Member]) -> None
 def test_clients_share_keys_with_the_replica(language: str, member: Member) -> None:
     clients = [Driver(client, member, "client") for client in LANGUAGES]
     # They may start before the replica.
-    first = [client.send("propose", command="add 1", key="first", check=True) for client in clients]
+    first = [client.send("propose", command="add 1", key="first") for client in clients]
     replica = Driver(language, member)
     assert [result.result(PATIENCE_SECONDS) for result in first] == ["1"] * 3
     for proposer in replica, *clients:
-        assert proposer.propose("add 1", key="first", check=True) == "1"
-        fails("key_reused", proposer.propose, "add 2", key="first", check=True)
+        assert proposer.propose("add 1", key="first") == "1"
+        fails("key_reused", proposer.propose, "add 2", key="first")
         assert proposer.propose("get") == "1 0 0"
 
 

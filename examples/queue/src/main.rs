@@ -69,7 +69,7 @@ async fn change(
     // A queue that has outgrown its limit can still be drained.
     let mut options = if command == "take" { Options::new().shrinks() } else { Options::new() };
     if let Some(key) = headers.get("Idempotency-Key") {
-        options = options.key(key.as_bytes()).check_key();
+        options = options.key(key.as_bytes());
     }
     let result = queue.propose_with(command.as_bytes(), options).await;
     let job = String::from_utf8_lossy(&result.map_err(failed)?).into_owned();

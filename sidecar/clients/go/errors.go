@@ -18,7 +18,7 @@ var (
 	// ErrResultLost means that the command is applied, but its result is no longer cached or was larger than 512 KiB.
 	ErrResultLost = errors.New("the command is applied, and its result is lost")
 
-	// ErrKeyReused means that the idempotency key was first used for another command; see [ProposeOptions]. It also matches ErrRefused.
+	// ErrKeyReused means that the idempotency key was first used for another command. It also matches ErrRefused.
 	ErrKeyReused = fmt.Errorf("%w: its idempotency key was first used for another command; use a new key for each command", ErrRefused)
 
 	// ErrAlreadyConnected means that the time ran out while another state machine was connected; see [Start]. It also matches [context.DeadlineExceeded].

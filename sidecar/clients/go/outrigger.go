@@ -90,7 +90,8 @@ func (a *Application) Propose(ctx context.Context, command []byte) ([]byte, erro
 	return a.ProposeWith(ctx, command, ProposeOptions{})
 }
 
-// ProposeAs is Propose with an idempotency key of 1 to 256 bytes. A later call with the same key, on any member, returns the first result.
+// ProposeAs is Propose with an idempotency key of 1 to 256 bytes. A later call with the same key, on any member, returns the first result, or
+// [ErrKeyReused] if its command differs.
 func (a *Application) ProposeAs(ctx context.Context, key string, command []byte) ([]byte, error) {
 	result, err := a.client.ProposeAs(ctx, key, command)
 	return result, a.explain(err)

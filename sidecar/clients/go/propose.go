@@ -20,7 +20,7 @@ const maxCommandBytes = 1 << 20
 type ProposeOptions struct {
 	// Key is an idempotency key of up to 256 bytes, as for [Client.ProposeAs]. Empty means none.
 	Key string
-	// CheckKey makes the call fail with [ErrKeyReused] if Key was first used for a different command. Both calls must set it. It has no effect without a Key.
+	// Deprecated: CheckKey is ignored, because the commands of a Key are always compared.
 	CheckKey bool
 	// Shrinks marks a command that makes the state smaller. It may use a reserve when the state has outgrown its limit and the log is full.
 	Shrinks bool
@@ -32,7 +32,8 @@ func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.ProposeWith(ctx, command, ProposeOptions{})
 }
 
-// ProposeAs is Propose with an idempotency key of 1 to 256 bytes. A later call with the same key, on any member, returns the first result.
+// ProposeAs is Propose with an idempotency key of 1 to 256 bytes. A later call with the same key, on any member, returns the first result, or
+// [ErrKeyReused] if its command differs.
 func (c *Client) ProposeAs(ctx context.Context, key string, command []byte) ([]byte, error) {
 	if key == "" {
 		return nil, badKey(key)
@@ -60,7 +61,7 @@ func (c *Client) ProposeWith(ctx context.Context, command []byte, options Propos
 	wrapped := &wire.SessionCommand{Session: []byte(options.Key), Sequence: 1, Data: command, IsKey: hasKey}
 	if !hasKey {
 		wrapped.Session, wrapped.Sequence = c.idle.take()
-	} else if options.CheckKey {
+	} else {
 		wrapped.Digest = commandDigest(command)
 	}
 	for isRetry := false; ; isRetry = true {

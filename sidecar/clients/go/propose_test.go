@@ -58,16 +58,16 @@ func TestAClientWorksUntilItNeedsASessionCountThatTheReplicaDoesNotReport(t *tes
 	}
 }
 
-func TestOptionsAreSentOnlyWhenSet(t *testing.T) {
+func TestAKeyHasADigestAndShrinksIsSentOnlyWhenSet(t *testing.T) {
 	m := startMember(t)
 	client := m.connect()
 	done := proposing(t, client, ProposeOptions{Key: "k"})
 	plain := receive(t, m.proposals)
 	plain.respond(wire.SessionResult_APPLIED, nil)
-	if err := receive(t, done); err != nil || plain.Digest != 0 || plain.shrinks {
+	if err := receive(t, done); err != nil || plain.Digest != commandDigest([]byte("one")) || plain.shrinks {
 		t.Fatal(err, plain)
 	}
-	done = proposing(t, client, ProposeOptions{Key: "k", CheckKey: true, Shrinks: true})
+	done = proposing(t, client, ProposeOptions{Key: "k", Shrinks: true})
 	checked := receive(t, m.proposals)
 	checked.response <- &wire.ProposeResponse{KeyReused: true}
 	if err := receive(t, done); !errors.Is(err, ErrKeyReused) || !errors.Is(err, ErrRefused) || checked.Digest != commandDigest([]byte("one")) || !checked.shrinks {

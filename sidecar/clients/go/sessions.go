@@ -47,13 +47,13 @@ func newSessions() *sessions {
 	return s
 }
 
-// commandDigest is SessionCommand.digest. 0 is reserved for commands that are not checked.
+// commandDigest is SessionCommand.digest. 0 stands for no digest.
 func commandDigest(command []byte) uint64 {
 	sum := sha256.Sum256(command)
 	return max(binary.LittleEndian.Uint64(sum[:]), 1)
 }
 
-// isKeyReused reports whether a command repeats its session's last sequence number with other data. Both commands must have opted in.
+// isKeyReused reports whether a command repeats its session's last sequence number with other data. Both commands must have a digest.
 func (s *sessions) isKeyReused(command *wire.SessionCommand) bool {
 	if command.Digest == 0 {
 		return false

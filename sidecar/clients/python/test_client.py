@@ -272,13 +272,11 @@ class ProposeTest(MemberTest):
             with outrigger.connect(f"127.0.0.1:{not_listening.getsockname()[1]}") as client, time_is_over_after_a_retry():
                 self.assertRaisesRegex(TimeoutError, "nothing was proposed", client.propose, b"5")
 
-    def test_a_reused_key_is_refused_only_on_request(self) -> None:
+    def test_a_reused_key_is_refused(self) -> None:
         application = self.start(Counter)
-        application.propose(b"5", "key", check_key=True)
-        self.assertEqual(application.propose(b"5", "key", check_key=True), b"5")
-        self.assertEqual(application.propose(b"6", "key"), b"5")
-        with self.assertRaises(outrigger.KeyReused):
-            application.propose(b"6", "key", check_key=True)
+        self.assertEqual([application.propose(b"5", "key") for _ in range(2)], [b"5", b"5"])
+        for options in {}, {"check_key": True}, {"check_key": False}:
+            self.assertRaises(outrigger.KeyReused, application.propose, b"6", "key", **options)
 
     def test_a_client_learns_how_many_sessions_have_begun(self) -> None:
         self.forget_sessions()

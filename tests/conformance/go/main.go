@@ -21,7 +21,7 @@ type request struct {
 	ID, Seen                      uint64
 	Op, Command                   string
 	Key                           *string
-	Check, Shrinks, Local, Nested bool
+	Shrinks, Local, Nested bool
 	Timeout                       float64
 }
 
@@ -94,9 +94,9 @@ func serve(r request) (result []byte, err error) {
 	defer cancel()
 	switch r.Op {
 	case "propose":
-		options := outrigger.ProposeOptions{CheckKey: r.Check, Shrinks: r.Shrinks}
+		options := outrigger.ProposeOptions{Shrinks: r.Shrinks}
 		if r.Key != nil {
-			if !r.Check && !r.Shrinks {
+			if !r.Shrinks {
 				return proposer.ProposeAs(ctx, *r.Key, []byte(r.Command))
 			}
 			options.Key = *r.Key

@@ -38,11 +38,12 @@ def send(command: Any, deadline: float) -> tuple[Any, bool]:
     raise Failed("unknown" if is_in_doubt else "timeout")
 
 
-def propose(data: bytes, key: bytes, checks_key: bool, deadline: float) -> bytes:
+def propose(data: bytes, key: bytes, sends_digest: bool, deadline: float) -> bytes:
     with lock:
         session, sequence = idle.pop() if idle and not key else (key or os.urandom(16), 1)
     while True:
-        command = pb.SessionCommand(session=session, sequence=sequence, data=data, begun=replica.table.begun, digest=digest_of(data) if checks_key else 0)
+        digest = digest_of(data) if key and sends_digest else 0
+        command = pb.SessionCommand(session=session, sequence=sequence, data=data, begun=replica.table.begun, digest=digest, is_key=bool(key))
         response, is_in_doubt = send(command, deadline)
         result = pb.SessionResult.FromString(response.result)
         if result.status != pb.SessionResult.EXPIRED:
@@ -75,7 +76,7 @@ def read(deadline: float) -> str:
 def perform(request: dict[str, Any]) -> str:
     op, deadline = request["op"], time.monotonic() + request["timeout"]
     if op == "propose":
-        return propose(request["command"].encode(), request.get("key", "").encode(), request.get("check", False), deadline).decode()
+        return propose(request["command"].encode(), request.get("key", "").encode(), request.get("digest", True), deadline).decode()
     if op in ("read", "wait_ready"):
         return read(deadline)
     if op == "calls":

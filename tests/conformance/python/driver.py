@@ -162,8 +162,7 @@ class OtherMachine(Machine):
 def perform(request: dict[str, Any]) -> str:
     op, timeout = request["op"], request.get("timeout", 10)
     if op == "propose":
-        options = {"shrinks": request.get("shrinks", False), "check_key": request.get("check", False)}
-        return str(app.propose(request["command"].encode(), request.get("key"), timeout, **options).decode())
+        return str(app.propose(request["command"].encode(), request.get("key"), timeout, shrinks=request.get("shrinks", False)).decode())
     if op == "propose_many":
         try:
             results, kind = app.propose_many(request["command"].encode().split(b","), timeout, key=request.get("key")), "ok"

@@ -129,7 +129,14 @@ impl<const NEWEST: u32> ListApp<NEWEST> {
         let items = self.items().await?;
         for (position, item) in (1_usize..).zip(&items) {
             let session = item.split(' ').next().unwrap_or_default();
-            let result = self.0.propose_as(session.as_bytes(), b"retry").await?;
+            // The list does not show whether the command was padded, and only the same command is a retry.
+            let padded = format!("{session:COMMAND_SIZE_BYTES$}");
+            let result = match self.0.propose_as(session.as_bytes(), padded.as_bytes()).await {
+                Err(error) if error.is_key_reused() => {
+                    self.0.propose_as(session.as_bytes(), session.as_bytes()).await?
+                }
+                other => other?,
+            };
             ensure!(
                 result == position.to_string(),
                 "session {item} returned {result:?}, expected {position}"

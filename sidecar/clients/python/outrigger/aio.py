@@ -58,9 +58,9 @@ class Application(BaseApplication, Generic[M]):
         super().__init__(new, address, reads_on_machine_thread=True, options=options)
 
     async def propose(
-        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
+        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = True
     ) -> bytes:
-        return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+        return await _run(self._proposer.propose(Proposal(command, key, shrinks), timeout))
 
     async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         return await _run(self._proposer.propose_many(commands, timeout, key))
@@ -92,9 +92,9 @@ class Client:
         self._proposer = Proposer(self._connection)
 
     async def propose(
-        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
+        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = True
     ) -> bytes:
-        return await _run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+        return await _run(self._proposer.propose(Proposal(command, key, shrinks), timeout))
 
     async def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         return await _run(self._proposer.propose_many(commands, timeout, key))

@@ -100,15 +100,15 @@ class Application(BaseApplication, Generic[M]):
         super().__init__(new, address, reads_on_machine_thread=False, options=options)
 
     def propose(
-        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
+        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = True
     ) -> bytes:
         """Replicates the command and returns its result. It is retried until the timeout and applied at most once.
 
-        A later call with the same idempotency `key` (1 to 256 bytes), on any member, returns the first result. If both calls set `check_key` and
-        their commands differ, the later one raises `KeyReused`. Set `shrinks` for a command that makes the state smaller: it is accepted even
-        when the state has outgrown its limit.
+        A later call with the same idempotency `key` (1 to 256 bytes), on any member, returns the first result, or raises `KeyReused` if its
+        command differs. Set `shrinks` for a command that makes the state smaller: it is accepted even when the state has outgrown its limit.
+        `check_key` is deprecated and ignored.
         """
-        return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+        return steps.run(self._proposer.propose(Proposal(command, key, shrinks), timeout))
 
     def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         """Applies the commands in their order, each at most once, and returns their results. Other callers' commands may come between them.

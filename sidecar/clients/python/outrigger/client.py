@@ -29,10 +29,10 @@ class Client:
         self._proposer = Proposer(self._connection)
 
     def propose(
-        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = False
+        self, command: bytes, key: str | bytes | None = None, timeout: float | None = 10.0, *, shrinks: bool = False, check_key: bool = True
     ) -> bytes:
         """Works like `Application.propose`. Raises `Unsupported` if it needs a newer sidecar or replica."""
-        return steps.run(self._proposer.propose(Proposal(command, key, shrinks, check_key), timeout))
+        return steps.run(self._proposer.propose(Proposal(command, key, shrinks), timeout))
 
     def propose_many(self, commands: Iterable[bytes], timeout: float | None = 10.0, *, key: str | bytes | None = None) -> list[bytes]:
         """Works like `Application.propose_many`."""

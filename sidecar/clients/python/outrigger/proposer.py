@@ -32,12 +32,12 @@ FINAL = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED}
 class Proposal:
     """The validated arguments of `propose`."""
 
-    def __init__(self, command: bytes, key: str | bytes | None, shrinks: bool, check_key: bool) -> None:
+    def __init__(self, command: bytes, key: str | bytes | None, shrinks: bool) -> None:
         if not isinstance(command, bytes):
             raise TypeError(f"a command is bytes, not {type(command).__name__}")
         name = key_name(key)
         self.command, self.key, self.shrinks = command, name, bool(shrinks)
-        self.digest = command_digest(command) if check_key and name is not None else 0
+        self.digest = 0 if name is None else command_digest(command)
 
 
 class _Terms(NamedTuple):

@@ -87,7 +87,7 @@ impl<M: StateMachine> Application<M> {
     }
 
     /// Proposes with an idempotency key of 1 to 256 bytes, such as an HTTP request's `Idempotency-Key`. A later call with the same key,
-    /// at any member, returns the first result.
+    /// at any member, returns the first result, or fails with [`Error::is_key_reused`] if its command differs.
     ///
     /// # Errors
     /// [`Error`] says whether the command is applied.

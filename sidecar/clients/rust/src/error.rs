@@ -56,8 +56,7 @@ impl Error {
         matches!(self, Self::Timeout(text) if text.starts_with(ALREADY_CONNECTED))
     }
 
-    /// Whether this is [`Refused`](Self::Refused) because the key was first used for another command: see
-    /// [`Options::check_key`](crate::Options::check_key).
+    /// Whether this is [`Refused`](Self::Refused) because the key was first used for another command.
     #[must_use]
     pub fn is_key_reused(&self) -> bool {
         self.is_refused_with(Code::AlreadyExists)

@@ -57,12 +57,11 @@ struct Sent {
     is_in_doubt: bool,
 }
 
-/// The options of one proposal, such as `Options::new().key(b"order 17").check_key()`.
+/// The options of one proposal, such as `Options::new().key(b"order 17").shrinks()`.
 #[derive(Clone, Copy, Debug, Default)]
 #[must_use]
 pub struct Options<'a> {
     key: Option<&'a [u8]>,
-    check_key: bool,
     shrinks: bool,
     timeout: Option<Duration>,
 }
@@ -73,17 +72,15 @@ impl<'a> Options<'a> {
         Self::default()
     }
 
-    /// Sets an idempotency key of 1 to 256 bytes. A later proposal with the same key, at any member, returns the first result.
+    /// Sets an idempotency key of 1 to 256 bytes. A later proposal with the same key, at any member, returns the first result,
+    /// or fails with [`Error::is_key_reused`] if its command differs.
     pub const fn key(mut self, key: &'a [u8]) -> Self {
         self.key = Some(key);
         self
     }
 
-    /// Fails with [`Error::is_key_reused`] if the key was first used for another command.
-    ///
-    /// Both proposals must set this.
-    pub const fn check_key(mut self) -> Self {
-        self.check_key = true;
+    /// Deprecated: it has no effect, because the commands of a key are always compared.
+    pub const fn check_key(self) -> Self {
         self
     }
 
@@ -157,7 +154,7 @@ impl Proposer {
     ) -> Result<Bytes, Error> {
         callback::forbid_reentry(&self.member)?;
         check_key(options.key)?;
-        let digest = if options.check_key && options.key.is_some() { sessions::digest(command) } else { 0 };
+        let digest = options.key.map_or(0, |_| sessions::digest(command));
         let deadline = Deadline::after(options.timeout.unwrap_or(TIMEOUT));
         let _slot = self.slot(command.len(), options.shrinks, deadline.apply_by).await?;
         let (data, is_key) = (Bytes::copy_from_slice(command), options.key.is_some());

@@ -24,7 +24,6 @@ struct Request {
     op: String,
     command: String,
     key: Option<String>,
-    check: bool,
     shrinks: bool,
     local: bool,
     nested: bool,
@@ -44,7 +43,6 @@ impl Request {
     fn options(&self) -> Options<'_> {
         let options = Options::new().timeout(self.timeout());
         let options = self.key.as_ref().map_or(options, |key| options.key(key.as_bytes()));
-        let options = if self.check { options.check_key() } else { options };
         if self.shrinks { options.shrinks() } else { options }
     }
 }

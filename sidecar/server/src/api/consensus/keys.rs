@@ -85,9 +85,21 @@ impl Prepared {
     }
 }
 
+/// A single command with a key. It has its digest, whether or not the client has sent one, so that every use of a key is compared.
 pub(super) fn decode(command: &Bytes) -> Option<v1::SessionCommand> {
     let marked = command.ends_with(&KEY_MARK).then(|| command.clone())?;
-    v1::SessionCommand::decode(marked).ok().filter(|command| command.is_key && command.sequence == 1)
+    let mut command =
+        v1::SessionCommand::decode(marked).ok().filter(|command| command.is_key && command.sequence == 1)?;
+    if command.digest == 0 {
+        command.digest = digest_of(&command.data);
+    }
+    Some(command)
+}
+
+/// `SessionCommand.digest`, as the libraries compute it.
+fn digest_of(data: &[u8]) -> u64 {
+    let hash = ring::digest::digest(&ring::digest::SHA256, data);
+    hash.as_ref().first_chunk().map_or(0, |first| u64::from_le_bytes(*first)).max(1)
 }
 
 /// A proposal of a bulk call with a key. An application without a library may send any bytes, so every field must fit.
@@ -283,10 +295,9 @@ impl Keys {
         {
             return Err(first_use_is_pending());
         }
-        let first = used.map(|used| First { number: used.first, digest: used.digest });
-        if let Some(First { number, digest }) = first.or_else(|| self.known.get(&command.session).copied()) {
+        if let Some(First { number, digest }) = self.first_use(&command.session, used) {
             let is_bulk = used.is_some_and(|used| used.count > 0);
-            let is_reused = is_bulk || (digest != 0 && command.digest != 0 && digest != command.digest);
+            let is_reused = is_bulk || (digest != 0 && digest != command.digest);
             // No replica has a session under a bulk call's key, so only an empty name makes it expire.
             let session = if is_bulk { Bytes::new() } else { command.session.clone() };
             let command = v1::SessionCommand { begun: 0, session, ..command }.encode_to_vec().into();
@@ -303,21 +314,30 @@ impl Keys {
             ));
         }
         let is_recorded = (1..=MAX_KEY_BYTES).contains(&command.session.len());
-        Ok(self.fresh_below(table, command.begun).filter(|_| is_recorded).map(|fresh_below| {
-            let key =
-                KeyUse { name: command.session.clone(), digest: command.digest, position: 0, fresh_below };
-            let command = v1::SessionCommand { begun: ALWAYS_NEW, ..command }.encode_to_vec().into();
-            Prepared { command, key: Some(Box::new(key)), retry: None }
-        }))
+        let Some(fresh_below) = self.fresh_below(table, command.begun).filter(|_| is_recorded) else {
+            // The replicas decide, and need the digest if another first use overtakes this one.
+            return Ok(self.position().map(|_| Prepared::unchanged(command.encode_to_vec().into())));
+        };
+        let key = KeyUse { name: command.session.clone(), digest: command.digest, position: 0, fresh_below };
+        let command = v1::SessionCommand { begun: ALWAYS_NEW, ..command }.encode_to_vec().into();
+        Ok(Some(Prepared { command, key: Some(Box::new(key)), retry: None }))
     }
 
-    /// Adds to a retry's response what the session table has lost.
+    /// The table decides which use was first. A member of 0.5.0 may have recorded it without a digest, which the replica's feed then supplies.
+    fn first_use(&self, name: &[u8], used: Option<&UsedKey>) -> Option<First> {
+        let known = self.known.get(name).copied();
+        let Some(used) = used else { return known };
+        let same_use = known.filter(|known| used.digest == 0 && known.number == used.first);
+        Some(same_use.unwrap_or(First { number: used.first, digest: used.digest }))
+    }
+
+    /// Adds to a retry's response what the session table has lost or never had.
     pub(super) fn complete(&self, retry: &Retry, table: &app_log::Keys, response: &mut v1::ProposeResponse) {
         let status = v1::SessionResult::decode(response.result.clone()).unwrap_or_default().status();
         if matches!(status, Status::Expired | Status::ResultGone) {
             response.result = self.result(table, retry.number, 0).encode_to_vec().into();
-            response.key_reused |= retry.is_reused;
         }
+        response.key_reused |= retry.is_reused;
     }
 }
 

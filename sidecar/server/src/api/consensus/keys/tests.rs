@@ -89,8 +89,42 @@ fn a_key_is_recorded_only_while_its_call_is_recent() {
     {
         keys.counted(7, sessions_begun);
         let prepared = keys.prepare(command(1), &table).unwrap();
-        assert!(prepared.iter().all(|it| decode(&it.command).unwrap().begun == ALWAYS_NEW));
-        assert_eq!(prepared.map(|it| it.key.unwrap().fresh_below), fresh_below, "{sessions_begun:?}");
+        let recorded = prepared.filter(|it| it.key.is_some());
+        assert!(recorded.iter().all(|it| decode(&it.command).unwrap().begun == ALWAYS_NEW));
+        assert_eq!(recorded.map(|it| it.key.unwrap().fresh_below), fresh_below, "{sessions_begun:?}");
+    }
+}
+
+/// A command as the member receives it from a client that sends no digest.
+fn received(key: usize, data: &'static str) -> v1::SessionCommand {
+    decode(&v1::SessionCommand { data: data.into(), ..command(key) }.encode_to_vec().into()).unwrap()
+}
+
+#[test]
+fn a_command_for_a_library_is_proposed_with_its_digest() {
+    // The SHA-256 of "abc" begins with these bytes (FIPS 180-2, B.1).
+    let digest = Some(0xba78_16bf_8f01_cfea_u64.swap_bytes());
+    let mut keys = Keys::default();
+    for (sessions_begun, expected) in [(None, None), (Some(0), digest), (Some(36_384), digest)] {
+        keys.counted(7, sessions_begun);
+        let prepared = keys.prepare(received(1, "abc"), &app_log::Keys::default()).unwrap();
+        assert_eq!(prepared.map(|it| v1::SessionCommand::decode(it.command).unwrap().digest), expected);
+    }
+}
+
+#[test]
+fn a_key_that_was_recorded_without_a_digest_is_compared_only_with_its_first_use() {
+    let mut keys = Keys::default();
+    apply(&mut keys, 5, result(Status::Applied, 1), true);
+    // With 4, the replica has seen only a retry, which may have been another command.
+    for (first, data, is_reused) in [(5, "", false), (5, "other", true), (4, "other", false)] {
+        let key = UsedKey { name: "5".into(), first, last: first, ..UsedKey::default() };
+        let mut table = app_log::Keys::default();
+        assert!(table.restore(&KeyRecords { keys: vec![key], ..KeyRecords::default() }));
+        let retry = keys.prepare(received(5, data), &table).unwrap().unwrap().retry.unwrap();
+        let mut response = v1::ProposeResponse { result: result(Status::Applied, 1), ..Default::default() };
+        keys.complete(&retry, &table, &mut response);
+        assert_eq!(response.key_reused, is_reused, "{first} {data}");
     }
 }
 
