@@ -81,6 +81,17 @@ def count_through_kills(replicas: list[Driver], callers: list[Driver], pods: int
     load.assert_applied_once(replicas)
 
 
+def assert_load_refused(replica: Driver, text: str) -> None:
+    """Waits until the member's status has the replica's error, asserts that nothing was loaded, and ends the replica."""
+    until(f"{text!r} in the status", lambda: text in str(replica.member.application().get("failure")))
+    # Rust retries a load, and the others exit.
+    if replica.language == "rust":
+        assert replica.loads() == 0
+    else:
+        assert replica.process.child.wait(PATIENCE_SECONDS) != 0
+    replica.kill()
+
+
 def wait_refused(member: Member) -> str:
     """Waits until the member refuses its replica's versions, and returns the reason."""
     status = until(f"{member.name} to refuse its replica", lambda: (found := member.application())["state"] == "unsupported_version" and found)

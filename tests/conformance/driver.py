@@ -9,6 +9,7 @@ import os
 import threading
 from concurrent.futures import Future
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from cluster import Member
@@ -55,9 +56,10 @@ def command_of(language: str) -> Command:
 class Driver:
     """A driver process in a member's pod. Its methods may be called from several threads."""
 
-    def __init__(self, language: str, member: Member, mode: str = "bytes", build: Build = UNDECLARED) -> None:
+    def __init__(self, language: str, member: Member, mode: str = "bytes", build: Build = UNDECLARED, library: Path = ROOT) -> None:
+        """`library` is the source tree that has the Python library."""
         self.language, self.member, self.mode = language, member, mode
-        env = {**member.environment(), **build.environment(), "DRIVER_MODE": mode, "PYTHONPATH": str(ROOT / "sidecar/clients/python")}
+        env = {**member.environment(), **build.environment(), "DRIVER_MODE": mode, "PYTHONPATH": str(library / "sidecar/clients/python")}
         log = member.folder / f"{member.name}-{len(member.processes)}-{language}-{mode}.log"
         self.process = Process(command_of(language), log, env, pipe_stdout=True)
         member.processes.append(self.process)

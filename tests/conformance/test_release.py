@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from checks import (
     assert_agreement,
+    assert_load_refused,
     count_through_kills,
     fails,
     start_replicas,
@@ -109,6 +110,54 @@ def test_released_features_work_on_the_released_sidecar(start_cluster) -> None:
     assert_agreement(members)
 
 
+def test_the_member_compares_the_commands_of_the_released_library(members: list[Member], released_tree) -> None:
+    released = Driver("python", members[0], library=released_tree(PREVIOUS)).ready()
+    replicas = [released, *start_replicas(["go", "rust"], members[1:])]
+    assert released.propose("add 5", key="order") == "5"
+    for replica in replicas:
+        fails("key_reused", replica.propose, "add 700", key="order")
+        assert (replica.propose("add 5", key="order"), replica.value()) == ("5", 5)
+    assert_agreement(members)
+
+
+def test_a_key_from_the_released_sidecar_is_compared_after_the_upgrade(start_cluster, released_tree) -> None:
+    (old,) = start_cluster(1, program=released_sidecar())
+    assert Driver("python", old, library=released_tree(PREVIOUS)).propose("add 5", key="order") == "5"
+    (new,) = start_cluster(1, flags=[f"--restore-from={old.back_up('backup.db')}"])
+    replica = Driver("go", new).ready()
+    fails("key_reused", replica.propose, "add 700", key="order")
+    assert (replica.propose("add 5", key="order"), replica.value()) == ("5", 5)
+
+
+@pytest.mark.parametrize(("released_mode", "remedy"), [("bytes", "stream-after-save"), ("stream", "stream-after-save-to")])
+def test_two_ways_to_load_need_the_option_for_a_released_state(language: str, released_mode: str, remedy: str, member: Member, released_tree) -> None:
+    def add_and_save(replica: Driver, total: int) -> None:
+        assert replica.propose("add 1") == str(total)
+        member.save()
+        replica.kill()
+
+    def released() -> Driver:
+        return Driver("python", member, released_mode, library=released_tree(PREVIOUS))
+
+    add_and_save(released(), 1)
+    assert_load_refused(Driver(language, member, "stream"), "without recording the method")
+    add_and_save(Driver(language, member, remedy), 2)
+    if released_mode == "bytes":
+        assert_load_refused(released(), "client library")
+        add_and_save(Driver(language, member, "stream-off"), 3)
+    rolled_back = released()
+    assert (rolled_back.value(), rolled_back.loads()) == (3 if released_mode == "bytes" else 2, 1)
+
+
+def test_a_released_library_refuses_format_2(language: str, member: Member, released_tree, build) -> None:
+    saver, tree = Driver(language, member, "stream"), released_tree(PREVIOUS)
+    saver.propose("add 1")
+    member.save()
+    saver.kill()
+    Example(build(language, tree, tree), member)
+    until("the library's own error", lambda: "client library" in str(member.application().get("failure")))
+
+
 def start_python(member: Member, library: Path, *arguments: str | Path, pipe_stdout: bool = False) -> Process:
     env = {**member.environment(), "PYTHONPATH": str(library / "sidecar/clients/python"), "DATA_DIR": str(member.folder / "data")}
     member.processes.append(Process([os.environ["OUTRIGGER_PYTHON"], *arguments], member.folder / "python.log", env, pipe_stdout))
@@ -141,13 +190,13 @@ def test_the_file_of_the_released_ledger_opens_with_the_current_library(release:
     [
         *[(WITHOUT_STREAMING, machine, {"streaming": False}) for machine in ("Importing", "Exporting", "Tabular")],
         (WITHOUT_STREAMING, "Unsuited", {"streaming": False, "digest": False, "create_on_caller": True}),
-        *[(release, "TwoFormats", {}) for release in WITH_STREAMING],
+        *[(release, "TwoFormats", {"unrecorded_method": "save_to"}) for release in WITH_STREAMING],
         (LAST_GUESSING, "Stubbed", {"streaming": True}),
         (LAST_GUESSING, "Tabular", {"streaming": False}),
     ],
 )
 def test_a_released_python_program_exchanges_states_whatever_its_methods_are_called(
-    release: str, machine: str, options: dict[str, bool], member: Member, released_tree
+    release: str, machine: str, options: dict[str, bool | str], member: Member, released_tree
 ) -> None:
     for count, library in enumerate([released_tree(release), ROOT, released_tree(release)], 1):
         arguments = machine, f"name {count}", json.dumps(options if library == ROOT else {})

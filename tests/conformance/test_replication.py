@@ -102,7 +102,7 @@ def test_every_library_loads_a_saved_state(language: str, mode: str, start_clust
     member.save()
     assert saver.saves() == 1
     saver.kill()
-    for loader_language, loader_mode in itertools.product(LANGUAGES, MODES):
+    for loader_language, loader_mode in itertools.product(LANGUAGES, ["bytes" if mode == "bytes" else "stream-off", "stream"]):
         loader = Driver(loader_language, member, loader_mode)
         assert loader.propose("add 5", key="five") == "5"
         assert (loader.read(), loader.loads()) == (expected, 1), f"{loader_language}, {loader_mode}"

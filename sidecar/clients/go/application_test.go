@@ -128,10 +128,10 @@ func TestAnswersCarryTheSessionCountAndAReusedKey(t *testing.T) {
 	}
 }
 
-func TestStreamedAndWholeStatesAreInterchangeable(t *testing.T) {
+func TestAStateIsSavedAsItWasLoaded(t *testing.T) {
 	state := encode(&wire.SessionState{Data: pattern(3*pieceBytes + 5), Begun: 7, Applied: 8, Sessions: []*wire.Session{{Session: []byte("a"), Begun: 7, Digest: 3}}})
-	for _, machine := range []StateMachine{&journal{}, streamingJournal{&journal{}}} {
-		m := startMember(t)
+	for record, machine := range map[string]StateMachine{bySave: &journal{}, inFormat2 + bySaveTo: streamingJournal{&journal{}}} {
+		m, state := startMember(t), append([]byte(record), state...)
 		m.start(machine)
 		stream := m.accept(0)
 		stream.apply(commandAt(1, "replaced"))

@@ -65,8 +65,15 @@ func withBoth(n *note, prefix string) StateMachine {
 	}{n, noteSaver{n, prefix}, noteLoader{n, prefix}}
 }
 
-func loadData(s *state, data string) error {
-	saved := encode(&wire.SessionState{Data: []byte(data)})
+// These are what a saved state begins with.
+const bySave, bySaveTo, bySaveVersion, inFormat2 = "\x28\x01", "\x28\x02", "\x28\x03", "\x17"
+
+func withRecord(record, data string) []byte {
+	return append([]byte(record), encode(&wire.SessionState{Data: []byte(data)})...)
+}
+
+func loadData(s *state, record, data string) error {
+	saved := withRecord(record, data)
 	return s.load(io.NewSectionReader(bytes.NewReader(saved), 0, int64(len(saved))), 1, 1, 0)
 }
 
@@ -75,7 +82,7 @@ func savedData(t *testing.T, s *state) string {
 	saved, _, err := s.save(&data)
 	check(t, err)
 	var decoded wire.SessionState
-	check(t, proto.Unmarshal(readAll(t, saved), &decoded))
+	check(t, proto.Unmarshal(bytes.TrimPrefix(readAll(t, saved), []byte(inFormat2)), &decoded))
 	return string(decoded.Data)
 }
 
@@ -85,7 +92,6 @@ func TestTheOptionChoosesTheMethods(t *testing.T) {
 		given, saves string
 		streaming    Streaming
 	}{
-		"both":                 {withBoth, "csv:a", "csv:a", StreamingAuto},
 		"both, turned off":     {withBoth, "save:a", "save:a", StreamingOff},
 		"a loader, turned off": {withLoader, "save:a", "save:a", StreamingOff},
 		"a saver, turned off":  {withSaver, "save:a", "save:a", StreamingOff},
@@ -96,7 +102,7 @@ func TestTheOptionChoosesTheMethods(t *testing.T) {
 			n := &note{text: "replaced"}
 			s, err := newState(c.with(n, "csv:"), StartOptions{Streaming: c.streaming})
 			check(t, err)
-			check(t, loadData(&s, c.given))
+			check(t, loadData(&s, "", c.given))
 			if saved := savedData(t, &s); n.text != "a" || saved != c.saves {
 				t.Errorf("loaded %q and saved %q", n.text, saved)
 			}
@@ -112,10 +118,64 @@ func TestASingleStreamingMethodNeedsTheOption(t *testing.T) {
 		check(t, err)
 		outer.inner = machine
 		_, _, atSave := s.save(&spool{})
-		for _, err := range []error{atStart, atSave, loadData(&s, "save:a")} {
+		for _, err := range []error{atStart, atSave, loadData(&s, "", "save:a")} {
 			if err == nil || !strings.Contains(err.Error(), "set StartOptions.Streaming") {
 				t.Error(err)
 			}
 		}
+	}
+}
+
+func plain(n *note, _ string) StateMachine { return n }
+
+func TestTheRecordChoosesTheLoader(t *testing.T) {
+	off, saved, streamed := StartOptions{Streaming: StreamingOff}, StartOptions{UnrecordedMethod: MethodSave}, StartOptions{UnrecordedMethod: MethodSaveStateTo}
+	for i, c := range []struct {
+		with                         func(*note, string) StateMachine
+		options                      StartOptions
+		record, given, writes, saves string
+	}{
+		{plain, StartOptions{}, "", "save:a", bySave, "save:a"},
+		{plain, StartOptions{}, bySaveVersion, "save:a", bySave, "save:a"},
+		{withBoth, StartOptions{}, bySave, "save:a", inFormat2 + bySaveTo, "csv:a"},
+		{withBoth, StartOptions{}, bySaveVersion, "csv:a", inFormat2 + bySaveTo, "csv:a"},
+		{withBoth, saved, "", "save:a", inFormat2 + bySaveTo, "csv:a"},
+		{withBoth, saved, inFormat2 + bySaveTo, "csv:a", inFormat2 + bySaveTo, "csv:a"},
+		{withBoth, streamed, "", "csv:a", bySaveTo, "csv:a"},
+		{withBoth, streamed, bySave, "save:a", bySaveTo, "csv:a"},
+		{withBoth, off, inFormat2 + bySaveTo, "csv:a", bySave, "save:a"},
+		{withBoth, StartOptions{Streaming: StreamingOff, UnrecordedMethod: MethodSaveStateTo}, "", "csv:a", inFormat2 + bySave, "save:a"},
+	} {
+		s, err := newState(c.with(&note{text: "replaced"}, "csv:"), c.options)
+		check(t, err)
+		check(t, loadData(&s, c.record, c.given))
+		reader, _, err := s.save(&spool{})
+		check(t, err)
+		if got := readAll(t, reader); !bytes.Equal(got, withRecord(c.writes, c.saves)) {
+			t.Errorf("case %d saved %q", i, got)
+		}
+	}
+}
+
+func TestAStateWithoutAKnownLoaderIsRefused(t *testing.T) {
+	for text, c := range map[string]struct {
+		with      func(*note, string) StateMachine
+		streaming Streaming
+		record    string
+	}{
+		"has no LoadStateFrom":          {plain, StreamingAuto, bySaveTo},
+		"StartOptions.UnrecordedMethod": {withBoth, StreamingAuto, ""},
+		"before 0.6.0":                  {withBoth, StreamingOn, ""},
+		"unknown method 9":              {withBoth, StreamingAuto, "\x28\x09"},
+	} {
+		n := &note{text: "kept"}
+		s, err := newState(c.with(n, "csv:"), StartOptions{Streaming: c.streaming})
+		check(t, err)
+		if err := loadData(&s, c.record, "csv:a"); err == nil || !strings.Contains(err.Error(), text) || n.text != "kept" {
+			t.Error(text, err, n.text)
+		}
+	}
+	if _, err := newState(&note{}, StartOptions{UnrecordedMethod: 7}); err == nil || !strings.Contains(err.Error(), "UnrecordedMethod is 7") {
+		t.Error(err)
 	}
 }

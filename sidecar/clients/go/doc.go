@@ -10,7 +10,7 @@
 //
 //   - [ContextApplier] receives each command's number, a replicated timestamp, a random seed and a fencing token. [VersionApplier] also receives the application version.
 //   - [Digester] lets the members compare states as well as results.
-//   - [StreamSaver] and [StreamLoader] save and load a large state without a second copy in memory.
+//   - [StreamSaver] and [StreamLoader] save and load a large state without a second copy in memory. Load still gets the states that Save wrote.
 //   - [Durable] keeps the state on disk. Package [outrigger.dev/client/store] implements it.
 //
 // A method with the wrong signature is ignored, so let the compiler check it:

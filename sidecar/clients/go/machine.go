@@ -77,13 +77,14 @@ type Digester interface {
 // The library buffers the state in an unlinked file in [os.TempDir], or in memory if it cannot write there. In a pod with a read-only root filesystem,
 // mount an emptyDir at /tmp. Garbage from commands can still double the heap unless GOGC or GOMEMLIMIT is set.
 type StreamSaver interface {
-	// SaveStateTo is called instead of Save and writes the same format. Commands and reads wait while it runs, but not during the upload. w is buffered.
+	// SaveStateTo is called instead of Save. Commands and reads wait while it runs, but not during the upload. w is buffered.
 	SaveStateTo(w io.Writer) error
 }
 
 // StreamLoader is an optional interface of a [StateMachine] with a large state. The state is buffered as for a [StreamSaver].
 type StreamLoader interface {
-	// LoadStateFrom is called instead of Load once the whole state has arrived. The library first calls Load(nil) to free the old state. r is buffered.
+	// LoadStateFrom reads what SaveStateTo has written, once the whole state has arrived. States that Save has written still go to Load. The library
+	// first calls Load(nil) to free the old state. r is buffered.
 	LoadStateFrom(r io.Reader) error
 }
 

@@ -16,11 +16,19 @@ import (
 // dataField is SessionState.data. It is framed by hand because the protobuf library would copy it in memory.
 const dataField protowire.Number = 2
 
-// frameState returns the bytes that proto.Marshal would give for envelope with this data.
-func frameState(envelope *wire.SessionState, data *io.SectionReader) (saved io.Reader, size int64, err error) {
-	head, err := proto.Marshal(&wire.SessionState{Sessions: envelope.Sessions})
-	if err != nil {
-		return nil, 0, err
+// format2 begins no protobuf message, so libraries before 0.6.0 refuse a state that begins with it.
+const format2 byte = 0x17
+
+// frameState returns the bytes that proto.Marshal would give for envelope with this data, except that the method comes first.
+func frameState(envelope *wire.SessionState, data *io.SectionReader, needsRecord bool) (saved io.Reader, size int64, err error) {
+	var head []byte
+	if needsRecord {
+		head = []byte{format2}
+	}
+	for _, part := range []*wire.SessionState{{Method: envelope.Method}, {Sessions: envelope.Sessions}} {
+		if head, err = (proto.MarshalOptions{}).MarshalAppend(head, part); err != nil {
+			return nil, 0, err
+		}
 	}
 	if data.Size() > 0 {
 		head = protowire.AppendVarint(protowire.AppendTag(head, dataField, protowire.BytesType), uint64(data.Size()))
@@ -34,6 +42,10 @@ func frameState(envelope *wire.SessionState, data *io.SectionReader) (saved io.R
 
 // splitState decodes a SessionState except for its data, which it does not read. The fields may come in any order.
 func splitState(saved *io.SectionReader) (envelope *wire.SessionState, data *io.SectionReader, err error) {
+	var first [1]byte
+	if count, _ := saved.ReadAt(first[:], 0); count == 1 && first[0] == format2 {
+		saved = io.NewSectionReader(saved, 1, saved.Size()-1)
+	}
 	data = io.NewSectionReader(saved, 0, 0)
 	var others []byte
 	reader := bufio.NewReader(io.NewSectionReader(saved, 0, saved.Size()))

@@ -30,7 +30,7 @@ func section(data []byte) *io.SectionReader {
 
 func framed(t *testing.T, envelope *wire.SessionState, data []byte) []byte {
 	t.Helper()
-	reader, size, err := frameState(envelope, section(data))
+	reader, size, err := frameState(envelope, section(data), false)
 	check(t, err)
 	saved := readAll(t, reader)
 	if int64(len(saved)) != size {

@@ -51,7 +51,7 @@ func newState(machine StateMachine, options StartOptions) (state, error) {
 	if err := declareVersions(machine, supported); err != nil {
 		return state{}, err
 	}
-	codec, err := newCodec(machine, options.Streaming, supported)
+	codec, err := newCodec(machine, options, supported)
 	if err != nil {
 		return state{}, err
 	}
@@ -168,7 +168,9 @@ func (s *state) save(data *spool) (saved io.Reader, size int64, err error) {
 	if err := s.codec.save(data, s.version); err != nil {
 		return nil, 0, err
 	}
-	return frameState(s.sessions.export(), data.reader())
+	envelope := s.sessions.export()
+	envelope.Method = s.codec.method()
+	return frameState(envelope, data.reader(), s.codec.needsRecord())
 }
 
 // load replaces the state by a SessionState.
@@ -177,7 +179,7 @@ func (s *state) load(saved *io.SectionReader, position, term uint64, version uin
 	if err != nil {
 		return fmt.Errorf("the saved state is not of a client library: %w", err)
 	}
-	if err := s.codec.load(data, version); err != nil {
+	if err := s.codec.load(data, envelope.Method, version); err != nil {
 		return fmt.Errorf("the application cannot load its saved state: %w", err)
 	}
 	s.sessions, s.position, s.term, s.version = sessionsOf(envelope), position, term, version

@@ -42,6 +42,12 @@ func (r *offlineReplica) Save() ([]byte, error) {
 	return io.ReadAll(saved)
 }
 
+func (r *offlineReplica) SaveData() ([]byte, error) {
+	var data bytes.Buffer
+	err := r.state.codec.save(&data, r.state.version)
+	return data.Bytes(), err
+}
+
 func (r *offlineReplica) Load(saved []byte, position uint64, version uint32) error {
 	return r.state.load(io.NewSectionReader(bytes.NewReader(saved), 0, int64(len(saved))), position, 1, version)
 }

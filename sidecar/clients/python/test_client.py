@@ -122,7 +122,7 @@ class OptionsTest(MemberTest):
         methods = {"save_to": lambda self, writer: writer.write(b"export"), "load_from": lambda self, reader: reader.read()}
         with self.assertLogs("outrigger", "WARNING") as logs:
             self.start(type("Exporting", (Counter,), methods))
-        self.assertRegex(logs.output[0], "`save_to` and `load_from` are used.*streaming=")
+        self.assertRegex(logs.output[0], "`save_to` is used.*streaming=")
 
     def test_the_machine_is_created_on_the_callers_thread_on_request(self) -> None:
         threads = []

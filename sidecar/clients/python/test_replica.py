@@ -21,6 +21,9 @@ from outrigger.replica import Replica
 from outrigger.sessions import SessionCommand, Sessions
 from outrigger.snapshot import Spool
 
+# What a saved state begins with.
+BY_SAVE, BY_SAVE_TO, BY_SAVE_VERSION, FORMAT_2 = b"\x28\x01", b"\x28\x02", b"\x28\x03", b"\x17"
+
 
 def machine(**methods: Any) -> Any:
     return type("Machine", (), {"apply": lambda self, command: command, **methods})
@@ -122,12 +125,12 @@ class SnapshotTest(unittest.TestCase):
         replica, other, data = Replica(Streaming), Replica(Streaming), (bytes(range(251)) * (size // 251 + 1))[:size]
         apply(replica, data)
         saved = saved_bytes(replica)
-        self.assertEqual(saved, replica.sessions.save(data))
+        self.assertEqual(saved, BY_SAVE_TO + replica.sessions.save(data))
         other.load(in_memory(saved), 1, 2)
         self.assertEqual((other.machine.data, saved_bytes(other)), (data, saved))
 
     def test_a_streamed_state_has_the_bytes_that_protobuf_writes(self) -> None:
-        self.assertEqual(saved_bytes(Replica(Streaming)), b"")
+        self.assertEqual(saved_bytes(Replica(Streaming)), BY_SAVE_TO)
         for size in 0, 1, 127, 128, snapshot.PIECE_BYTES, 2 * snapshot.PIECE_BYTES + 1:
             self.check_round_trip(size)
 
@@ -205,4 +208,4 @@ class DurableTest(unittest.TestCase):
     def test_a_reset_is_durable(self) -> None:
         self.replica.reset()
         restarted = Replica(self.new)
-        self.assertEqual((restarted.cluster, restarted.number, saved_bytes(restarted)), (0, 0, b""))
+        self.assertEqual((restarted.cluster, restarted.number, saved_bytes(restarted)), (0, 0, BY_SAVE_TO))

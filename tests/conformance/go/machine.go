@@ -157,9 +157,24 @@ func prefix(version uint32) string {
 	return ""
 }
 
-func (m streamingMachine) SaveStateTo(w io.Writer) error   { return m.write(w) }
-func (m streamingMachine) LoadStateFrom(r io.Reader) error { return m.read(r) }
-func (m streamingMachine) Unwrap() outrigger.StateMachine  { return m.Machine }
+const streamPrefix = "streamed\n"
+
+func (m streamingMachine) SaveStateTo(w io.Writer) error {
+	if _, err := io.WriteString(w, streamPrefix); err != nil {
+		return err
+	}
+	return m.write(w)
+}
+
+func (m streamingMachine) LoadStateFrom(r io.Reader) error {
+	found := make([]byte, len(streamPrefix))
+	if _, err := io.ReadFull(r, found); err != nil || string(found) != streamPrefix {
+		return errors.Join(errors.New("the state was not streamed"), err)
+	}
+	return m.read(r)
+}
+
+func (m streamingMachine) Unwrap() outrigger.StateMachine { return m.Machine }
 
 func (m *Machine) write(w io.Writer) error {
 	saves.Add(1)

@@ -18,11 +18,11 @@ import (
 )
 
 type request struct {
-	ID, Seen                      uint64
-	Op, Command                   string
-	Key                           *string
+	ID, Seen               uint64
+	Op, Command            string
+	Key                    *string
 	Shrinks, Local, Nested bool
-	Timeout                       float64
+	Timeout                float64
 }
 
 var (
@@ -74,11 +74,23 @@ func start(mode, address string) (err error) {
 		proposer, err = outrigger.Connect(address)
 		return err
 	}
-	chosen, isKnown := map[string]outrigger.StateMachine{"bytes": machine, "stream": streamingMachine{machine}, "other": OtherMachine{machine}}[mode]
-	if !isKnown {
+	var options outrigger.StartOptions
+	var chosen outrigger.StateMachine = streamingMachine{machine}
+	switch mode {
+	case "bytes":
+		chosen = machine
+	case "other":
+		chosen = OtherMachine{machine}
+	case "stream":
+	case "stream-off":
+		options.Streaming = outrigger.StreamingOff
+	case "stream-after-save":
+		options.UnrecordedMethod = outrigger.MethodSave
+	case "stream-after-save-to":
+		options.UnrecordedMethod = outrigger.MethodSaveStateTo
+	default:
 		return fmt.Errorf("unknown DRIVER_MODE %q", mode)
 	}
-	var options outrigger.StartOptions
 	if version := os.Getenv("APP_VERSION"); version != "" {
 		if _, err := fmt.Sscan(cmp.Or(os.Getenv("APP_MIN_VERSION"), "1")+" "+version, &options.MinVersion, &options.Version); err != nil {
 			return fmt.Errorf("APP_MIN_VERSION and APP_VERSION must be numbers: %w", err)

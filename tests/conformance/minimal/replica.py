@@ -95,7 +95,8 @@ class Replica:
         self.counts["saves"] += 1
         sessions = [pb.Session(**vars(session)) for session in self.table.sessions.values()]
         data = PREFIXES[self._version] + f"{self.summary()}\n".encode()
-        return pb.SessionState(sessions=sessions, data=data, begun=self.table.begun, applied=self.table.applied).SerializeToString()
+        record = pb.SessionState(method=pb.SessionState.SAVE_VERSION).SerializeToString()
+        return record + pb.SessionState(sessions=sessions, data=data, begun=self.table.begun, applied=self.table.applied).SerializeToString()
 
     def _upload(self, save: int, state: bytes) -> None:
         starts = range(0, len(state), PIECE_BYTES)
@@ -104,7 +105,7 @@ class Replica:
             self._member.SaveSnapshot(pb.SaveSnapshotRequest(save=save, data=state[start : start + PIECE_BYTES], last=start == starts[-1]) for start in starts)
 
     def _load(self, last: Any) -> Any:
-        state, self._pieces = pb.SessionState.FromString(b"".join(self._pieces)), []
+        state, self._pieces = pb.SessionState.FromString(b"".join(self._pieces).removeprefix(b"\x17")), []
         sessions = [Session(s.session, s.begun, s.sequence, s.applied, s.digest, s.result if s.HasField("result") else None) for s in state.sessions]
         self.table = Table(sessions, state.begun, state.applied)
         self.number, self._term, self._version = last.number, last.term, last.version

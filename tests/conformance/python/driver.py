@@ -18,6 +18,8 @@ from outrigger.snapshot import Spool
 IS_ODD = "DRIVER_ODD" in os.environ
 NESTED_TIMEOUT_SECONDS = 5
 V2_PREFIX = b"v2\n"
+# With versions, Go and Rust have a single pair of methods, whose layout all drivers share.
+STREAM_PREFIX = b"" if "APP_VERSION" in os.environ else b"streamed\n"
 # A subclass comes before its base.
 ERROR_KINDS = [
     (outrigger.AlreadyConnected, "second_replica"),
@@ -141,13 +143,15 @@ class Machine(State):
         self._restore(header, blob)
 
 
-class StreamingMachine(State):
+class StreamingMachine(Machine):
     def save_to(self, writer: BinaryIO, version: int = 0) -> None:
-        writer.write(self._header(version))
+        writer.write(STREAM_PREFIX + self._header(version))
         fail_save_if_asked()
         writer.write(self.blob)
 
     def load_from(self, reader: BinaryIO, version: int = 0) -> None:
+        if reader.read(len(STREAM_PREFIX)) != STREAM_PREFIX:
+            raise ValueError("the state was not streamed")
         header = reader.readline()
         check_prefix(header, version)
         if header == V2_PREFIX:
@@ -210,9 +214,16 @@ mode = os.environ.get("DRIVER_MODE", "bytes")
 if mode == "slow-disk":
     slow_down_the_disk()
     mode = "stream"
-machines = {"bytes": Machine, "stream": StreamingMachine, "other": OtherMachine}
+machines: dict[str, tuple[type, dict[str, Any]]] = {
+    "bytes": (Machine, {}),
+    "other": (OtherMachine, {}),
+    "stream": (StreamingMachine, {}),
+    "stream-off": (StreamingMachine, {"streaming": False}),
+    "stream-after-save": (StreamingMachine, {"unrecorded_method": "save"}),
+    "stream-after-save-to": (StreamingMachine, {"unrecorded_method": "save_to"}),
+}
 versions = {"version": int(os.environ["APP_VERSION"]), "min_version": int(os.environ.get("APP_MIN_VERSION", 1))} if "APP_VERSION" in os.environ else {}
-app: Any = outrigger.connect() if mode == "client" else outrigger.start(machines[mode], **versions)
+app: Any = outrigger.connect() if mode == "client" else outrigger.start(machines[mode][0], **machines[mode][1], **versions)
 started.set()
 for line in sys.stdin:
     threading.Thread(target=respond, args=(json.loads(line),), daemon=True).start()

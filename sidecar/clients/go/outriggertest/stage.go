@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"outrigger.dev/client/wire"
 )
 
@@ -175,13 +173,9 @@ func (s *stage) fingerprint(p *process, at int) (found fingerprint, err error) {
 }
 
 func (p *process) savedCounts() (counts [256]uint32, err error) {
-	saved, err := p.save()
-	if err != nil {
-		return counts, err
-	}
-	var state wire.SessionState
-	err = proto.Unmarshal(saved, &state)
-	for _, value := range state.Data {
+	p.doing = fmt.Sprintf("save after command %d", p.position)
+	data, err := p.sessions.SaveData()
+	for _, value := range data {
 		counts[value]++
 	}
 	return counts, err

@@ -40,9 +40,18 @@ def start(
     create_on_caller: bool = False,
     version: int = 0,
     min_version: int = 0,
+    unrecorded_method: str | None = None,
 ) -> Application[M]:
     """Works like `outrigger.start`. It needs no running event loop, and returns once `new` has returned."""
-    options = Options(streaming=streaming, digest=digest, context=context, create_on_caller=create_on_caller, version=version, min_version=min_version)
+    options = Options(
+        streaming=streaming,
+        digest=digest,
+        context=context,
+        create_on_caller=create_on_caller,
+        version=version,
+        min_version=min_version,
+        unrecorded_method=unrecorded_method,
+    )
     return Application(new, address or default_address(), options)
 
 

@@ -29,6 +29,7 @@ def start(
     create_on_caller: bool = False,
     version: int = 0,
     min_version: int = 0,
+    unrecorded_method: str | None = None,
 ) -> Application[M]:
     """Runs a state machine beside the member at `address` (default: OUTRIGGER_APP, or 127.0.0.1:2382), without waiting for the member.
 
@@ -40,11 +41,14 @@ def start(
 
     The library uses the methods that it finds. Set an option to True or False to decide yourself:
 
-    - `streaming`: whether `save_to` and `load_from` are called. Set it if the class also has `save` and `load`.
+    - `streaming`: whether the state is saved with `save_to`. Set it if the class also has `save` and `load`.
     - `digest`: whether `digest` is called.
     - `context`: whether `apply` receives a `Context`.
     - `thread_bound`: whether read callbacks run on the machine's thread. It overrides the machine's attribute of that name.
     - `create_on_caller`: whether the first call of `new` runs on the calling thread. Later calls, and all methods, run on the machine's thread.
+
+    A state is loaded by the counterpart of the method that saved it, so keep `load` when you add streaming. Libraries before 0.6.0 did not record
+    that method. A machine that streams and also has `load` refuses their states until `unrecorded_method` names it: "save" or "save_to".
 
     `min_version` and `version` declare the oldest and the newest application version that this build supports. The version in force is
     `context.version`, and the last argument of `save(version)`, `load(state, version)`, `save_to(writer, version)` and `load_from(reader, version)`.
@@ -62,6 +66,7 @@ def start(
         create_on_caller=create_on_caller,
         version=version,
         min_version=min_version,
+        unrecorded_method=unrecorded_method,
     )
     return Application(new, address or default_address(), options)
 

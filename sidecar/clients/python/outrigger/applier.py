@@ -59,7 +59,7 @@ class Applier:
         if methods.ignores_context:
             log.warning("%s.apply gets no context because that parameter has a default: remove the default", methods.name)
         if methods.streaming.is_assumed:
-            log.warning("%s has two ways to save or load, and `save_to` and `load_from` are used: pass streaming=True or False to `start`", methods.name)
+            log.warning("%s has two ways to save, and `save_to` is used: pass streaming=True or False to `start`", methods.name)
 
     def hello(self) -> Any:
         self.changes.set_replayed(False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from typing import Any
 
 from . import snapshot
@@ -25,12 +24,10 @@ def save(machine: Any, streaming: Streaming) -> Spool:
     return data
 
 
-def load(machine: Any, streaming: Streaming, saved: Spool, span: range) -> None:
+def load(machine: Any, streams: bool, saved: Spool, span: range) -> None:
     """Loads a part of `saved`, which it may close."""
-    if streaming.loads:
+    if streams:
         machine.load_from(snapshot.reader(saved, span))
-        if streaming.is_assumed:
-            _check_writes_bytes(machine)
         return
     data = saved.read(span.start, len(span))
     saved.close()
@@ -42,14 +39,3 @@ def as_bytes(value: object, method: str) -> bytes:
         raise TypeError(f"`{method}` has to return bytes, not {'None' if value is None else type(value).__name__}")
     # This copies only mutable buffers, which later commands could change.
     return bytes(value)
-
-
-def _check_writes_bytes(machine: Any) -> None:
-    """A `save_to` that needs a text file or a csv.writer has not written the state, so `load_from` may have misread it."""
-    try:
-        with open(os.devnull, "wb") as writer:
-            machine.save_to(writer)
-    except Exception as error:
-        # Any other failure is reported at the next save, and the replica keeps serving.
-        if isinstance(error, (AttributeError, TypeError)):
-            raise TypeError("`save_to` cannot write this state to a binary file: if `save` wrote it, pass streaming=False to `start`") from error

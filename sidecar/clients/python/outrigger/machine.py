@@ -99,7 +99,7 @@ class Methods:
             raise TypeError(f"{self.name}.apply must not be async: it runs on a thread of its own")
         self.takes_context = self._takes_context(apply, options.context)
         self.ignores_context = options.context is None and not self.takes_context and parameters(machine, "apply")[1:2] in (["context"], ["ctx"])
-        self.streaming = streaming.choose(machine, options.streaming, isinstance(machine, Durable))
+        self.streaming = streaming.choose(machine, options)
         self.versioned = versioned_methods(machine, options, self.streaming)
         has_digest = "digest" in self.versioned or (has(machine, "digest") and accepts(attribute(machine, "digest"), 0))
         self.offers_digest = options.digest is not False and has_digest

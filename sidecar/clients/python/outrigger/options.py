@@ -18,12 +18,16 @@ class Options:
     create_on_caller: bool = False
     version: int = 0
     min_version: int = 0
+    unrecorded_method: str | None = None
 
     def __post_init__(self) -> None:
         for field in fields(self):
             value = getattr(self, field.name)
             if field.name in ("version", "min_version"):
                 _check_version(field.name, value)
+            elif field.name == "unrecorded_method":
+                if value not in (None, "save", "save_to"):
+                    raise ValueError(f'`unrecorded_method` is {value!r}: pass "save" or "save_to", or leave it out')
             elif not isinstance(value, bool) and value is not field.default:
                 raise TypeError(f"`{field.name}` is {value!r}: pass True or False, or leave it out")
         if self.min_version > self.version:

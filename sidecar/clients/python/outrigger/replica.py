@@ -63,14 +63,17 @@ class Replica:
         return digest if len(digest) <= MAX_DIGEST_BYTES else hashlib.sha256(digest).digest()
 
     def save(self) -> Snapshot:
-        return Snapshot(self.sessions, codec.save(self._at_version(self.machine), self.methods.streaming))
+        streaming = self.methods.streaming
+        data = codec.save(self._at_version(self.machine), streaming)
+        return Snapshot(self.sessions, data, streaming.method, streaming.needs_record)
 
     def load(self, saved: Spool, number: int, term: int, version: int = 0) -> None:
         """Replaces the state, and closes `saved`."""
         self.version = version
         try:
-            self.sessions, span = snapshot.parse(saved)
-            codec.load(self._at_version(self.machine if self.is_durable else self._renew()), self.methods.streaming, saved, span)
+            self.sessions, span, method = snapshot.parse(saved)
+            streams = self.methods.streaming.streams_load_of(method)
+            codec.load(self._at_version(self.machine if self.is_durable else self._renew()), streams, saved, span)
         finally:
             saved.close()
         self.number, self.term = number, term

@@ -15,6 +15,8 @@ log = logging.getLogger("outrigger")
 PIECE_BYTES = 512 * 1024
 _VARINT, _FIXED64, _LENGTH_DELIMITED, _FIXED32 = 0, 1, 2, 5
 _DATA_TAG = SessionState.DESCRIPTOR.fields_by_name["data"].number << 3 | _LENGTH_DELIMITED
+# No protobuf message begins with this byte, so libraries before 0.6.0 refuse the state.
+_FORMAT_2 = b"\x17"
 
 
 class Spool:
@@ -121,13 +123,14 @@ def reader(spool: Spool, span: range) -> BinaryIO:
 
 
 class Snapshot:
-    """A saved state, with the same bytes as `Sessions.save`. It owns `data`, the application's part."""
+    """A saved state: the method that wrote `data`, and then the bytes of `Sessions.save`. It owns `data`, the application's part."""
 
-    def __init__(self, sessions: Sessions, data: Spool) -> None:
+    def __init__(self, sessions: Sessions, data: Spool, method: int, needs_record: bool) -> None:
+        record = (_FORMAT_2 if needs_record else b"") + SessionState(method=method).SerializeToString()
         state = sessions.to_message()
         self._tail = SessionState(begun=state.begun, applied=state.applied).SerializeToString()
         state.begun = state.applied = 0
-        self._head = state.SerializeToString() + (_varint(_DATA_TAG) + _varint(data.size) if data.size else b"")
+        self._head = record + state.SerializeToString() + (_varint(_DATA_TAG) + _varint(data.size) if data.size else b"")
         self.data = data
         self.size = len(self._head) + data.size + len(self._tail)
 
@@ -139,9 +142,11 @@ class Snapshot:
         yield self._tail
 
 
-def parse(saved: Spool) -> tuple[Sessions, range]:
-    """Returns the sessions of a saved state, and where the application's part is."""
+def parse(saved: Spool) -> tuple[Sessions, range, int]:
+    """Returns the sessions of a saved state, where the application's part is, and the method that wrote it."""
     file, others, data = reader(saved, range(saved.size)), bytearray(), range(0)
+    if file.read(1) != _FORMAT_2:
+        file.seek(0)
     while (start := file.tell()) < saved.size:
         tag = _read_varint(file)
         size = _skip_to_value(file, tag & 7)
@@ -154,7 +159,8 @@ def parse(saved: Spool) -> tuple[Sessions, range]:
         else:
             file.seek(start)
             others += file.read(value.stop - start)
-    return Sessions.from_message(SessionState.FromString(bytes(others))), data
+    state = SessionState.FromString(bytes(others))
+    return Sessions.from_message(state), data, state.method
 
 
 def _skip_to_value(file: BinaryIO, wire_type: int) -> int:

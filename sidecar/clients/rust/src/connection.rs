@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use crate::callback::{Callback, catch};
+use crate::codec::Overrides;
 use crate::error::Error;
 use crate::link::{Link, lock};
 use crate::machine::{self, StateMachine};
@@ -40,13 +41,20 @@ pub(crate) struct Shared<M> {
     pub(crate) member: Member,
     pub(crate) replica: Mutex<Replica<M>>,
     pub(crate) link: Mutex<Link>,
+    overrides: Overrides,
     /// True while a save or digest holds `replica`. Readers wait on this instead of blocking a thread of the runtime.
     is_busy: watch::Sender<bool>,
 }
 
 impl<M: StateMachine> Shared<M> {
     pub(crate) fn new(member: Member) -> Self {
-        Self { member, replica: Mutex::default(), link: Mutex::default(), is_busy: watch::Sender::new(false) }
+        Self {
+            member,
+            replica: Mutex::default(),
+            link: Mutex::default(),
+            overrides: Overrides::of::<M>(),
+            is_busy: watch::Sender::new(false),
+        }
     }
 
     /// Waits for a running save or digest.
@@ -226,8 +234,8 @@ impl<'a, M: StateMachine> Stream<'a, M> {
             let loaded = catch(|| {
                 running.run(|| {
                     shared.update(|replica| replica.unload(position.number));
-                    let loaded =
-                        Loaded::read(&mut download, position.version).map_err(|error| error.to_string())?;
+                    let loaded = Loaded::read(&mut download, position.version, shared.overrides)
+                        .map_err(|error| error.to_string())?;
                     shared.update(|replica| replica.install(loaded, position));
                     Ok(())
                 })

@@ -4,6 +4,7 @@ mod application;
 mod batches;
 mod callback;
 mod client;
+mod codec;
 mod connection;
 mod error;
 mod link;
@@ -34,7 +35,7 @@ mod wire {
 pub use application::Application;
 pub use client::Client;
 pub use error::{BulkError, Error};
-pub use machine::{Context, LoadError, SaveError, StateMachine};
+pub use machine::{Context, LoadError, SaveError, SaveMethod, StateMachine};
 pub use member::TIMEOUT;
 pub use proposer::Options;
 pub use wire::{WatchResponse, WatchedMember};

@@ -10,6 +10,15 @@ pub type LoadError = Box<dyn std::error::Error + Send + Sync>;
 /// Why a state cannot be saved.
 pub type SaveError = Box<dyn std::error::Error + Send + Sync>;
 
+/// A method that saves a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveMethod {
+    /// [`StateMachine::save`].
+    Save,
+    /// [`StateMachine::save_to`].
+    SaveTo,
+}
+
 /// The state that an application replicates. [`Default`] is the empty state.
 ///
 /// A panic in one of these methods is reported to the member, which shows it in its status. A panic while applying or loading then
@@ -18,6 +27,14 @@ pub type SaveError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// These methods must not propose or read: see [`Error::is_reentrant`](crate::Error::is_reentrant).
 pub trait StateMachine: Default + Send + 'static {
+    /// Set this to false to save with [`save`](Self::save) although [`save_to`](Self::save_to) is overridden. The build still loads streamed
+    /// states, so it can come before or after one that streams.
+    const STREAMING: bool = true;
+
+    /// Names the method with which builds on a library before 0.6.0 have saved, because their states do not record it. A state machine
+    /// that streams refuses those states without it.
+    const UNRECORDED_METHOD: Option<SaveMethod> = None;
+
     /// Applies a command and returns its result, of at most 512 KiB. Reject an invalid command with a result, never with a panic.
     fn apply(&mut self, command: &[u8]) -> Vec<u8>;
 
@@ -48,6 +65,7 @@ pub trait StateMachine: Default + Send + 'static {
     }
 
     /// Streams the state, so that it is never in memory twice. If you override this, the library no longer calls [`save`](Self::save).
+    /// [`Application::start`](crate::Application::start) calls it once on the empty state, to learn whether it is overridden.
     ///
     /// The writer is buffered. Beyond 1 MiB it writes to an unlinked file in [`std::env::temp_dir`], or to memory if that directory
     /// is not writable. Commands and reads wait until this returns, but not for the upload.
@@ -60,7 +78,8 @@ pub trait StateMachine: Default + Send + 'static {
         Err(NotImplemented("save_to").into())
     }
 
-    /// Restores a saved state while it arrives from the member. If you override this, the library no longer calls [`load`](Self::load).
+    /// Restores what this build has saved, while it arrives from the member. If you also override [`save_to`](Self::save_to),
+    /// [`load`](Self::load) still gets the states that [`save`](Self::save) wrote in an earlier build.
     ///
     /// # Errors
     /// As for `load`. Pass on the reader's errors: it fails if the connection breaks.

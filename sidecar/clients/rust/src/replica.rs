@@ -1,16 +1,17 @@
 //! The state machine with its sessions and position. It has no network code, so the test kit runs it as well.
 
-use std::io::{self, BufRead};
+use std::io::BufRead;
 
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::machine::{self, Context, LoadError, NotImplemented, SaveError, StateMachine};
+use crate::codec::{self, Overrides};
+use crate::machine::{self, Context, LoadError, SaveError, StateMachine};
 use crate::saved::{self, Saved};
 use crate::sessions::Sessions;
-use crate::spool::Spool;
 use crate::version;
-use crate::wire::{AppHello, Command, SessionCommand, SessionResult, Welcome};
+use crate::wire::session_state::Method;
+use crate::wire::{AppHello, Command, SessionCommand, SessionResult, SessionState, Welcome};
 
 /// A longer digest is hashed.
 const MAX_DIGEST_BYTES: usize = 1 << 10;
@@ -56,10 +57,13 @@ pub(crate) struct Loaded<M> {
 }
 
 impl<M: StateMachine> Loaded<M> {
-    pub(crate) fn read(reader: &mut dyn BufRead, version: u32) -> Result<Self, LoadError> {
-        let (state, machine) = saved::read(reader, |data| {
-            versioned::<M, _>(|| M::load_version(data, version)).unwrap_or_else(|| M::load_from(data))
-        })?;
+    pub(crate) fn read(
+        reader: &mut dyn BufRead,
+        version: u32,
+        overrides: Overrides,
+    ) -> Result<Self, LoadError> {
+        let (state, machine) =
+            saved::read(reader, |data, method| codec::load(data, method, version, overrides))?;
         Ok(Self { machine, sessions: state.into() })
     }
 }
@@ -125,18 +129,14 @@ impl<M: StateMachine> Replica<M> {
     }
 
     pub(crate) fn save(&self) -> Result<Saved, SaveError> {
-        Ok(saved::frame(self.sessions.state(), self.save_machine()?))
+        let (data, method) = self.save_machine()?;
+        let state = SessionState { method: method.into(), ..self.sessions.state() };
+        Ok(saved::frame(state, data, codec::needs_record::<M>(method)))
     }
 
     /// Saves the application's part of the state.
-    pub(crate) fn save_machine(&self) -> Result<Saved, SaveError> {
-        let mut spool = io::BufWriter::with_capacity(64 << 10, Spool::new(std::env::temp_dir()));
-        let streamed = versioned::<M, _>(|| self.machine.save_version(&mut spool, self.position.version));
-        match streamed.unwrap_or_else(|| self.machine.save_to(&mut spool)) {
-            Ok(()) => Ok(spool.into_inner().map_err(io::IntoInnerError::into_error)?.finish()?),
-            Err(error) if falls_back::<M>(&error) => Ok(self.machine.save().into()),
-            Err(error) => Err(error),
-        }
+    pub(crate) fn save_machine(&self) -> Result<(Saved, Method), SaveError> {
+        codec::save(&self.machine, self.position.version)
     }
 
     /// Frees the state before the one at `number` is loaded. Until then the replica has not caught up, even if the load fails.
@@ -148,18 +148,6 @@ impl<M: StateMachine> Replica<M> {
     pub(crate) fn install(&mut self, loaded: Loaded<M>, position: Position) {
         (self.machine, self.sessions, self.position) = (loaded.machine, loaded.sessions, position);
     }
-}
-
-/// Calls a method that takes a version. Returns `None` if its counterpart without one is to be called instead.
-fn versioned<M: StateMachine, T>(
-    call: impl FnOnce() -> Result<T, SaveError>,
-) -> Option<Result<T, SaveError>> {
-    version::is_declared::<M>().then(call).filter(|result| !result.as_ref().is_err_and(falls_back::<M>))
-}
-
-/// Whether `error` only says that `M` lacks a method that it does not need.
-fn falls_back<M: StateMachine>(error: &SaveError) -> bool {
-    error.is::<NotImplemented>() && !version::has_several::<M>()
 }
 
 #[cfg(test)]
@@ -192,7 +180,8 @@ mod tests {
         let saved = replica.save().unwrap();
         replica.unload(9);
         assert_eq!((replica.begun(), replica.machine.0.len()), (None, 0));
-        let loaded = Loaded::read(&mut io::BufReader::new(saved.reader), 0).unwrap();
+        let loaded =
+            Loaded::read(&mut std::io::BufReader::new(saved.reader), 0, Overrides::of::<Blob>()).unwrap();
         replica.install(loaded, Position { number: 9, term: 1, version: 0 });
         assert_eq!((replica.begun(), &replica.machine.0[..]), (Some(0), &b"state"[..]));
     }

@@ -1,6 +1,6 @@
 //! Encodes and decodes a `SessionState` without holding its `data` field in memory.
 //!
-//! The output is byte for byte what prost writes, so every client library can load it.
+//! The output is what prost writes, except that `method` comes first, so every client library can load it.
 
 use std::io::{self, BufRead, Cursor, Read};
 
@@ -12,6 +12,8 @@ use crate::wire::SessionState;
 
 /// The protobuf key of `SessionState.data`: field 2, length-delimited.
 const DATA_KEY: u64 = (2 << 3) | 2;
+/// No protobuf message begins with this byte, so libraries before 0.6.0 refuse the state.
+const FORMAT_2: u8 = 0x17;
 
 /// Bytes of a known length, in memory or in a file.
 pub(crate) struct Saved {
@@ -26,9 +28,11 @@ impl From<Vec<u8>> for Saved {
 }
 
 /// Encodes `state` with `data` as its data field.
-pub(crate) fn frame(mut state: SessionState, data: Saved) -> Saved {
-    let sessions = std::mem::take(&mut state.sessions);
-    let mut head = SessionState { sessions, ..SessionState::default() }.encode_to_vec();
+pub(crate) fn frame(mut state: SessionState, data: Saved, needs_record: bool) -> Saved {
+    let (method, sessions) = (std::mem::take(&mut state.method), std::mem::take(&mut state.sessions));
+    let mut head = Vec::from_iter(needs_record.then_some(FORMAT_2));
+    head.extend(SessionState { method, ..SessionState::default() }.encode_to_vec());
+    head.extend(SessionState { sessions, ..SessionState::default() }.encode_to_vec());
     if data.total_bytes > 0 {
         encode_varint(DATA_KEY, &mut head);
         encode_varint(data.total_bytes, &mut head);
@@ -40,21 +44,30 @@ pub(crate) fn frame(mut state: SessionState, data: Saved) -> Saved {
     }
 }
 
-/// Decodes a state. Its data field goes to `load`, and is empty in the returned message.
+/// Decodes a state. Its data field goes to `load` with its `method`, and is empty in the returned message.
 pub(crate) fn read<T>(
     reader: &mut dyn BufRead,
-    load: impl Fn(&mut dyn BufRead) -> Result<T, LoadError>,
+    load: impl Fn(&mut dyn BufRead, i32) -> Result<T, LoadError>,
 ) -> Result<(SessionState, T), LoadError> {
+    if reader.fill_buf().map_err(malformed)?.first() == Some(&FORMAT_2) {
+        reader.consume(1);
+    }
     let (mut other_fields, mut loaded) = (Vec::new(), None);
     while let Some(length) = copy_until_data(reader, &mut other_fields).map_err(malformed)? {
+        let method = SessionState::decode(other_fields.as_slice()).map_err(malformed)?.method;
         let mut data = Read::take(&mut *reader, length);
-        loaded = Some(load(&mut data)?);
+        loaded = Some((load(&mut data, method)?, method));
         // A decoder may stop before the end.
         let unread = data.limit();
         copy(&mut data, unread, &mut io::sink()).map_err(malformed)?;
     }
     let state = SessionState::decode(other_fields.as_slice()).map_err(malformed)?;
-    Ok((state, loaded.map_or_else(|| load(&mut io::empty()), Ok)?))
+    let machine = match loaded {
+        Some((machine, method)) if method == state.method => machine,
+        Some(_) => return Err(malformed("its method comes after its data")),
+        None => load(&mut io::empty(), state.method)?,
+    };
+    Ok((state, machine))
 }
 
 fn malformed(error: impl std::fmt::Display) -> LoadError {
@@ -120,11 +133,12 @@ mod tests {
             data: vec![b'o'; data_bytes].into(),
             begun: 2,
             applied: 1 << 40,
+            method: 0,
         }
     }
 
     fn decode(mut bytes: &[u8]) -> Option<SessionState> {
-        let (state, data) = read(&mut bytes, |data| Ok(io::read_to_string(data)?)).ok()?;
+        let (state, data) = read(&mut bytes, |data, _| Ok(io::read_to_string(data)?)).ok()?;
         Some(SessionState { data: data.into(), ..state })
     }
 
@@ -132,7 +146,7 @@ mod tests {
     fn a_state_is_encoded_and_decoded_as_by_prost() {
         for whole in [SessionState::default(), state(0), state(1), state(128), state(70_000)] {
             let without_data = SessionState { data: Bytes::new(), ..whole.clone() };
-            let (mut saved, mut bytes) = (frame(without_data, whole.data.to_vec().into()), Vec::new());
+            let (mut saved, mut bytes) = (frame(without_data, whole.data.to_vec().into(), false), Vec::new());
             saved.reader.read_to_end(&mut bytes).unwrap();
             assert_eq!((&bytes, saved.total_bytes), (&whole.encode_to_vec(), bytes.len() as u64));
             assert_eq!(decode(&bytes), Some(whole));
@@ -149,8 +163,13 @@ mod tests {
     }
 
     #[test]
+    fn a_method_that_arrives_after_the_data_fails_the_load() {
+        assert_eq!(decode(&SessionState { method: 1, ..state(1) }.encode_to_vec()), None);
+    }
+
+    #[test]
     fn the_fields_after_data_are_found_when_load_stops_early() {
-        let (decoded, ()) = read(&mut state(200).encode_to_vec().as_slice(), |_| Ok(())).unwrap();
+        let (decoded, ()) = read(&mut state(200).encode_to_vec().as_slice(), |_, _| Ok(())).unwrap();
         assert_eq!(decoded, state(0));
     }
 }

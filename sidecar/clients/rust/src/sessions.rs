@@ -133,12 +133,12 @@ impl Sessions {
     /// Returns the sessions as a saved state without the application's data.
     pub(crate) fn state(&self) -> SessionState {
         let sessions = self.known.values().cloned().collect();
-        SessionState { sessions, data: Bytes::new(), begun: self.begun, applied: self.applied }
+        SessionState { sessions, begun: self.begun, applied: self.applied, ..SessionState::default() }
     }
 }
 
 impl From<SessionState> for Sessions {
-    fn from(SessionState { sessions, data: _, begun, applied }: SessionState) -> Self {
+    fn from(SessionState { sessions, data: _, begun, applied, method: _ }: SessionState) -> Self {
         let mut loaded = Self { begun, applied, ..Self::default() };
         for known in sessions {
             loaded.by_name.insert(known.session.clone(), known.begun);

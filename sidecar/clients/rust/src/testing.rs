@@ -44,6 +44,7 @@ use sha2::{Digest as _, Sha256};
 pub use self::divergence::{Divergence, Kind};
 pub use self::upgrade::{Phase, UpgradeError, check_upgrade};
 use crate::callback::catch;
+use crate::codec::Overrides;
 use crate::machine::{SaveError, StateMachine};
 use crate::replica::{Loaded, Position, Replica};
 use crate::saved::Saved;
@@ -230,7 +231,8 @@ fn step<M: StateMachine>(
 /// Loads a state whose last command is `last`.
 fn load<M: StateMachine>(replica: &mut Replica<M>, saved: Saved, last: &Command) -> Result<(), String> {
     replica.unload(last.number);
-    let loaded = call("load", || Loaded::read(&mut BufReader::new(saved.reader), last.version))?;
+    let loaded =
+        call("load", || Loaded::read(&mut BufReader::new(saved.reader), last.version, Overrides::of::<M>()))?;
     replica.install(loaded, Position { number: last.number, term: last.term, version: last.version });
     Ok(())
 }
@@ -249,7 +251,7 @@ fn call<T>(method: &str, code: impl FnOnce() -> Result<T, SaveError>) -> Result<
 
 fn unordered_hash<M: StateMachine>(replica: &Replica<M>) -> Result<Vec<u8>, SaveError> {
     let (mut bytes, mut counts) = (Vec::new(), [0_u32; 256]);
-    io::copy(&mut replica.save_machine()?.reader, &mut bytes)?;
+    io::copy(&mut replica.save_machine()?.0.reader, &mut bytes)?;
     for byte in bytes {
         if let Some(count) = counts.get_mut(usize::from(byte)) {
             *count += 1;

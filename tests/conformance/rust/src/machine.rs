@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
 use std::{env, str, thread};
 
-use outrigger_client::{Context, LoadError, SaveError, StateMachine};
+use outrigger_client::{Context, LoadError, SaveError, SaveMethod, StateMachine};
 
 pub(crate) static SAVES: AtomicU64 = AtomicU64::new(0);
 pub(crate) static LOADS: AtomicU64 = AtomicU64::new(0);
@@ -26,9 +26,11 @@ pub(crate) struct Machine<const IS_OTHER: bool> {
     blob: Vec<u8>,
 }
 
-/// Implements `save_to` and `load_from`.
+/// Also implements `save_to` and `load_from`. `UNRECORDED` is a `SessionState.method`.
 #[derive(Debug, Default)]
-pub(crate) struct StreamingMachine(Machine<false>);
+pub(crate) struct StreamingMachine<const STREAMING: bool, const UNRECORDED: u8>(Machine<false>);
+
+const STREAM_PREFIX: [u8; 9] = *b"streamed\n";
 
 /// The result of a read.
 pub(crate) trait Summary: StateMachine {
@@ -41,7 +43,7 @@ impl<const IS_OTHER: bool> Summary for Machine<IS_OTHER> {
     }
 }
 
-impl Summary for StreamingMachine {
+impl<const STREAMING: bool, const UNRECORDED: u8> Summary for StreamingMachine<STREAMING, UNRECORDED> {
     fn summary(&self) -> String {
         self.0.summary()
     }
@@ -180,17 +182,24 @@ impl<const IS_OTHER: bool> StateMachine for Machine<IS_OTHER> {
     }
 }
 
-impl StateMachine for StreamingMachine {
+impl<const STREAMING: bool, const UNRECORDED: u8> StateMachine for StreamingMachine<STREAMING, UNRECORDED> {
+    const STREAMING: bool = STREAMING;
+    const UNRECORDED_METHOD: Option<SaveMethod> = match UNRECORDED {
+        1 => Some(SaveMethod::Save),
+        2 => Some(SaveMethod::SaveTo),
+        _ => None,
+    };
+
     fn apply(&mut self, _: &[u8]) -> Vec<u8> {
         unreachable!("the library calls apply_with")
     }
 
     fn save(&self) -> Vec<u8> {
-        unreachable!("the library calls save_to")
+        self.0.save()
     }
 
-    fn load(_: &[u8]) -> Result<Self, LoadError> {
-        unreachable!("the library calls load_from")
+    fn load(state: &[u8]) -> Result<Self, LoadError> {
+        Machine::load(state).map(Self)
     }
 
     fn apply_with(&mut self, command: &[u8], context: &Context) -> Vec<u8> {
@@ -202,10 +211,16 @@ impl StateMachine for StreamingMachine {
     }
 
     fn save_to(&self, writer: &mut dyn Write) -> Result<(), SaveError> {
+        writer.write_all(&STREAM_PREFIX)?;
         self.0.write(writer)
     }
 
     fn load_from(reader: &mut dyn BufRead) -> Result<Self, LoadError> {
+        let mut found = [0; STREAM_PREFIX.len()];
+        reader.read_exact(&mut found)?;
+        if found != STREAM_PREFIX {
+            return Err("the state was not streamed".into());
+        }
         Machine::read(reader).map(Self)
     }
 
@@ -227,7 +242,7 @@ const fn prefix(version: u32) -> &'static [u8] {
     if version == 2 { b"v2\n" } else { b"" }
 }
 
-/// Counts a call, except those with which `Application::start` checks the declaration on the main thread.
+/// Counts a call, except those with which `Application::start` examines the state machine on the main thread.
 fn count(calls: &AtomicU64) {
     if thread::current().name() != Some("main") {
         calls.fetch_add(1, Ordering::Relaxed);

@@ -54,12 +54,15 @@ async fn main() -> Result<()> {
     match env::var("DRIVER_MODE").as_deref().unwrap_or("bytes") {
         "bytes" => serve_replica::<Machine<false>>(&address).await,
         "other" => serve_replica::<Machine<true>>(&address).await,
-        "stream" => serve_replica::<StreamingMachine>(&address).await,
+        "stream" => serve_replica::<StreamingMachine<true, 0>>(&address).await,
+        "stream-off" => serve_replica::<StreamingMachine<false, 0>>(&address).await,
+        "stream-after-save" => serve_replica::<StreamingMachine<true, 1>>(&address).await,
+        "stream-after-save-to" => serve_replica::<StreamingMachine<true, 2>>(&address).await,
         "client" => {
             let client = Arc::new(Client::new(&address)?);
             serve(|request| propose_only(Arc::clone(&client), request)).await
         }
-        mode => bail!("DRIVER_MODE is {mode:?}: expected bytes, stream, other or client"),
+        mode => bail!("DRIVER_MODE is {mode:?}: README.md lists the modes"),
     }
 }
 

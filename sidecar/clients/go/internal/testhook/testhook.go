@@ -11,6 +11,8 @@ type Replica interface {
 	Digest() []byte
 	// Save returns an encoded SessionState.
 	Save() ([]byte, error)
+	// SaveData returns only the state machine's part of that.
+	SaveData() ([]byte, error)
 	// Load loads a SessionState that has the commands up to position, and was saved at this application version.
 	Load(saved []byte, position uint64, version uint32) error
 	// Reset returns to the empty state, as after the cluster was restored from a backup.
