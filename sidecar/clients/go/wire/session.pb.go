@@ -76,6 +76,62 @@ func (SessionResult_Status) EnumDescriptor() ([]byte, []int) {
 	return file_outrigger_v1_session_proto_rawDescGZIP(), []int{1, 0}
 }
 
+type SessionState_Method int32
+
+const (
+	// A library before 0.6.0 has saved the state.
+	SessionState_METHOD_UNSPECIFIED SessionState_Method = 0
+	// The method that returns bytes.
+	SessionState_SAVE SessionState_Method = 1
+	// The method that streams.
+	SessionState_SAVE_TO SessionState_Method = 2
+	// A method that replaces both, and writes the layout that every build has at the application version.
+	SessionState_SAVE_VERSION SessionState_Method = 3
+)
+
+// Enum value maps for SessionState_Method.
+var (
+	SessionState_Method_name = map[int32]string{
+		0: "METHOD_UNSPECIFIED",
+		1: "SAVE",
+		2: "SAVE_TO",
+		3: "SAVE_VERSION",
+	}
+	SessionState_Method_value = map[string]int32{
+		"METHOD_UNSPECIFIED": 0,
+		"SAVE":               1,
+		"SAVE_TO":            2,
+		"SAVE_VERSION":       3,
+	}
+)
+
+func (x SessionState_Method) Enum() *SessionState_Method {
+	p := new(SessionState_Method)
+	*p = x
+	return p
+}
+
+func (x SessionState_Method) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SessionState_Method) Descriptor() protoreflect.EnumDescriptor {
+	return file_outrigger_v1_session_proto_enumTypes[1].Descriptor()
+}
+
+func (SessionState_Method) Type() protoreflect.EnumType {
+	return &file_outrigger_v1_session_proto_enumTypes[1]
+}
+
+func (x SessionState_Method) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SessionState_Method.Descriptor instead.
+func (SessionState_Method) EnumDescriptor() ([]byte, []int) {
+	return file_outrigger_v1_session_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // SessionCommand is in ProposeRequest.command.
 type SessionCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -86,7 +142,7 @@ type SessionCommand struct {
 	Data     []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// How many sessions had begun, as far as the client knew, when it proposed the command first. Since then the session may have been forgotten.
 	Begun uint64 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
-	// Opts in to Answer.key_reused: the first 8 bytes of the SHA-256 of `data`, little-endian, or 1 in place of 0.
+	// With a key, for Answer.key_reused: the first 8 bytes of the SHA-256 of `data`, little-endian, or 1 in place of 0. The member adds a missing one.
 	Digest uint64 `protobuf:"fixed64,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	// `session` is an idempotency key. Replicas ignore this. Members remember such keys apart from the sessions, if it is encoded as the last field.
 	IsKey bool `protobuf:"varint,6,opt,name=is_key,json=isKey,proto3" json:"is_key,omitempty"`
@@ -247,7 +303,7 @@ func (x *SessionResult) GetData() []byte {
 	return nil
 }
 
-// SessionState is the application's saved state.
+// SessionState is the application's saved state. In format 2 the byte 0x17 precedes it, which stops a library that would ignore `method`.
 type SessionState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order in which they began.
@@ -256,7 +312,9 @@ type SessionState struct {
 	// How many sessions have begun, also those that are forgotten.
 	Begun uint64 `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
 	// How many commands they have applied.
-	Applied       uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	Applied uint64 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The method that wrote `data`. Encode it first, so that a library can choose its counterpart before `data` arrives.
+	Method        SessionState_Method `protobuf:"varint,5,opt,name=method,proto3,enum=outrigger.v1.SessionState_Method" json:"method,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +375,13 @@ func (x *SessionState) GetApplied() uint64 {
 		return x.Applied
 	}
 	return 0
+}
+
+func (x *SessionState) GetMethod() SessionState_Method {
+	if x != nil {
+		return x.Method
+	}
+	return SessionState_METHOD_UNSPECIFIED
 }
 
 type Session struct {
@@ -430,12 +495,18 @@ const file_outrigger_v1_session_proto_rawDesc = "" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aAPPLIED\x10\x01\x12\x0f\n" +
 	"\vRESULT_GONE\x10\x02\x12\v\n" +
-	"\aEXPIRED\x10\x03\"\x85\x01\n" +
+	"\aEXPIRED\x10\x03\"\x8b\x02\n" +
 	"\fSessionState\x121\n" +
 	"\bsessions\x18\x01 \x03(\v2\x15.outrigger.v1.SessionR\bsessions\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05begun\x18\x03 \x01(\x04R\x05begun\x12\x18\n" +
-	"\aapplied\x18\x04 \x01(\x04R\aapplied\"\xaf\x01\n" +
+	"\aapplied\x18\x04 \x01(\x04R\aapplied\x129\n" +
+	"\x06method\x18\x05 \x01(\x0e2!.outrigger.v1.SessionState.MethodR\x06method\"I\n" +
+	"\x06Method\x12\x16\n" +
+	"\x12METHOD_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04SAVE\x10\x01\x12\v\n" +
+	"\aSAVE_TO\x10\x02\x12\x10\n" +
+	"\fSAVE_VERSION\x10\x03\"\xaf\x01\n" +
 	"\aSession\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x1b\n" +
@@ -457,23 +528,25 @@ func file_outrigger_v1_session_proto_rawDescGZIP() []byte {
 	return file_outrigger_v1_session_proto_rawDescData
 }
 
-var file_outrigger_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_outrigger_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_outrigger_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_outrigger_v1_session_proto_goTypes = []any{
 	(SessionResult_Status)(0), // 0: outrigger.v1.SessionResult.Status
-	(*SessionCommand)(nil),    // 1: outrigger.v1.SessionCommand
-	(*SessionResult)(nil),     // 2: outrigger.v1.SessionResult
-	(*SessionState)(nil),      // 3: outrigger.v1.SessionState
-	(*Session)(nil),           // 4: outrigger.v1.Session
+	(SessionState_Method)(0),  // 1: outrigger.v1.SessionState.Method
+	(*SessionCommand)(nil),    // 2: outrigger.v1.SessionCommand
+	(*SessionResult)(nil),     // 3: outrigger.v1.SessionResult
+	(*SessionState)(nil),      // 4: outrigger.v1.SessionState
+	(*Session)(nil),           // 5: outrigger.v1.Session
 }
 var file_outrigger_v1_session_proto_depIdxs = []int32{
 	0, // 0: outrigger.v1.SessionResult.status:type_name -> outrigger.v1.SessionResult.Status
-	4, // 1: outrigger.v1.SessionState.sessions:type_name -> outrigger.v1.Session
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 1: outrigger.v1.SessionState.sessions:type_name -> outrigger.v1.Session
+	1, // 2: outrigger.v1.SessionState.method:type_name -> outrigger.v1.SessionState.Method
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_outrigger_v1_session_proto_init() }
@@ -487,7 +560,7 @@ func file_outrigger_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_outrigger_v1_session_proto_rawDesc), len(file_outrigger_v1_session_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
