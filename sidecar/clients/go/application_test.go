@@ -235,7 +235,7 @@ func TestALocalReadNeedsNoQuorumAndSeesOnlyWholeStates(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	saved := encode(&wire.SessionState{Data: []byte("loaded")})
+	saved := withRecord(bySaveTo, "loaded")
 	stream.givePiece(5, saved[:4], false)
 	// The response shows that the piece has been handled.
 	stream.digest()
