@@ -222,7 +222,7 @@ machines: dict[str, tuple[type, dict[str, Any]]] = {
     "stream-after-save": (StreamingMachine, {"unrecorded_method": "save"}),
     "stream-after-save-to": (StreamingMachine, {"unrecorded_method": "save_to"}),
 }
-versions = {"version": int(os.environ["APP_VERSION"]), "min_version": int(os.environ.get("APP_MIN_VERSION", 1))} if "APP_VERSION" in os.environ else {}
+versions: dict[str, Any] = {"version": int(os.environ["APP_VERSION"]), "min_version": int(os.environ.get("APP_MIN_VERSION", 1))} if "APP_VERSION" in os.environ else {}
 app: Any = outrigger.connect() if mode == "client" else outrigger.start(machines[mode][0], **machines[mode][1], **versions)
 started.set()
 for line in sys.stdin:
