@@ -182,6 +182,8 @@ pub enum Delivery {
     Delivered,
     /// The snapshot did not arrive.
     Broken,
+    /// The peer's disk has no room for it.
+    NoRoom,
     /// The file is gone or cannot be read: another snapshot must be sent.
     NoFile,
 }

@@ -26,7 +26,7 @@ const WEIGHED_BYTES: usize = 8 << 20;
 /// Largest fetch, in bytes; an append is no larger either.
 const FETCH_BYTES: usize = 1 << 20;
 /// The log writes in units of this size (`wal-format.md`): an entry that is written alone takes a whole unit.
-const WRITE_UNIT_BYTES: u64 = 4096;
+pub(crate) const WRITE_UNIT_BYTES: u64 = 4096;
 /// Largest number of fetches under way; raft-rs repeats the others at the next heartbeat.
 ///
 /// It exceeds the 28 peers of the largest cluster, so that learners that catch up cannot keep a voter waiting.

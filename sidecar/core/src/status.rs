@@ -108,8 +108,10 @@ pub struct Shortage {
     pub disk: bool,
     /// The state has reached its quota.
     pub quota: bool,
-    /// The reserve is used up, too: the log has room for terms and votes only, and accepts no entry.
+    /// The reserve is used up, too: the log has only the rest of its last segment.
     pub log: bool,
+    /// How much a log that is short of room may still have on its way to the disk. With 0, the rest is for terms and votes.
+    pub log_allowance_bytes: u64,
     /// How close the state is to what the memory limit holds.
     pub memory: Pressure,
 }

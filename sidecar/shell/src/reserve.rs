@@ -31,8 +31,10 @@ pub fn needed_bytes(view: &View, file_bytes: u64) -> u64 {
 pub struct Found {
     /// The disk is too full for the reserve.
     pub is_full: bool,
-    /// The log has no spare segment left. What remains of the present one is for terms and votes, and for a batch that is under way.
+    /// The log has no spare segment left. What remains of the present one is for the entries that free space, and for terms and votes.
     pub is_log_full: bool,
+    /// How much a full log may take before it is measured again. It holds the largest request, and leaves a quarter of the segment.
+    pub log_allowance_bytes: u64,
     /// The log has used a part of its reserve, and only a new snapshot can free space for it.
     pub is_snapshot_due: bool,
     /// The error, if the reserve has just become incomplete; an empty text, if it has just become complete again.
@@ -160,7 +162,10 @@ impl Reserve {
             self.room_at_request = room;
             is_snapshot_due = true;
         }
-        Found { is_full: true, is_log_full: room < self.segment_bytes, is_snapshot_due, news }
+        let is_log_full = room < self.segment_bytes;
+        let log_allowance_bytes =
+            if is_log_full && room >= half_a_segment { self.segment_bytes / 4 } else { 0 };
+        Found { is_full: true, is_log_full, log_allowance_bytes, is_snapshot_due, news }
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use outrigger_proto::v1::StatusResponse;
@@ -12,7 +11,7 @@ use outrigger_tests::binaries;
 use outrigger_tests::cluster::Cluster;
 use outrigger_tests::etcd_wire::DeleteRangeRequest;
 
-use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, caught_up, delete_and_compact};
+use crate::writes::{NO_COMPACTION, SMALL_FILES, Shape, TIMED_OUT, caught_up, delete_and_compact};
 
 const QUOTA_BYTES: u64 = 192 << 20;
 /// 4 × quota + 512Mi, where the constant is eight WAL segments.
@@ -23,8 +22,6 @@ const LARGE_QUOTA_MINIMUM_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 32 * (6 << 20);
 const TIGHT_BYTES: u64 = QUOTA_BYTES / 4 * 5 + 16 * (6 << 20);
 const VALUES: Shape = Shape { key_bytes: 24, value_bytes: 32 << 10, lease: 0 };
 const KEYS: Shape = Shape { key_bytes: 32 << 10, value_bytes: 0, lease: 0 };
-/// 30 election timeouts.
-const ABSENT_AFTER: Duration = Duration::from_secs(30);
 const FILES_BYTES: &str = "outrigger_value_files_size_bytes";
 
 struct Tmpfs(PathBuf);
@@ -91,6 +88,18 @@ impl Fixture {
         }
     }
 
+    /// Writes new keys of this size in all, none of which may be refused.
+    async fn fill_batches(&mut self, bytes: u64) -> Result<()> {
+        let mut client = self.cluster.member(0)?.etcd()?;
+        for _ in 0..bytes / (16 * (self.shape.key_bytes + self.shape.value_bytes) as u64) {
+            self.batches += 1;
+            let keys = (0..16).map(|prefix| format!("{prefix:02}/{}", self.batches));
+            let refusal = self.shape.write(&mut client, keys).await?;
+            ensure!(refusal.is_none(), "{refusal:?}");
+        }
+        Ok(())
+    }
+
     /// Fails if a refusal below this size does not end by itself.
     async fn fill_to(&mut self, bytes: u64) -> Result<()> {
         while self.fill().await? < bytes {}
@@ -119,38 +128,26 @@ impl Fixture {
         self.cluster.seen("a compaction", compact).await.map(drop)
     }
 
-    /// Deletes a long key that does not exist, which lengthens only the log, until the member has a snapshot of its present state.
-    async fn snapshot_on(&self, place: usize) -> Result<()> {
-        caught_up(&self.cluster, place).await?;
-        let applied = self.cluster.status(place).await?.applied_index;
-        let request = DeleteRangeRequest { key: vec![1; 1 << 20].into(), ..<_>::default() };
-        let delete = async || Ok(self.cluster.member(place)?.etcd()?.delete(request.clone(), WITHIN).await?);
-        while self.cluster.status(place).await?.snapshot_index < applied {
-            self.cluster.seen("a delete", delete).await?;
-        }
-        Ok(())
+    /// Kills a follower, and returns it with its last index.
+    async fn kill_a_follower(&mut self) -> Result<(usize, u64)> {
+        let follower = self.a_follower().await?;
+        caught_up(&self.cluster, follower).await?;
+        let last = self.cluster.status(follower).await?.last_index;
+        self.cluster.kill(follower)?;
+        Ok((follower, last))
     }
 
-    /// Kills a follower, and returns it with its last index once the leader no longer counts on its free space.
-    ///
-    /// Until then, writes go on beside a full disk, and would use up a reserve of these small segments.
-    async fn kill_a_follower(&mut self) -> Result<(usize, u64)> {
-        let follower = if self.cluster.leader().await? == 2 { 1 } else { 2 };
-        caught_up(&self.cluster, follower).await?;
-        let killed = self.cluster.status(follower).await?;
-        self.cluster.kill(follower)?;
-        let killed_at = Instant::now();
-        let is_absent = async || {
-            let members = self.cluster.leader_status().await?.members;
-            let member = members.iter().find(|member| member.id == killed.member_id).context("no member")?;
-            // A leader that was elected after the kill reports no contact.
-            let silent =
-                u64::try_from(member.last_contact_ms).map_or(killed_at.elapsed(), Duration::from_millis);
-            ensure!(silent >= ABSENT_AFTER, "{member:?}");
-            Ok(())
-        };
-        self.cluster.seen("an absent follower", is_absent).await?;
-        Ok((follower, killed.last_index))
+    /// It is not the member that gets the writes.
+    async fn a_follower(&self) -> Result<usize> {
+        Ok(if self.cluster.leader().await? == 2 { 1 } else { 2 })
+    }
+
+    /// Takes all free space of a member's volume.
+    fn add_ballast(&self, place: usize) -> Result<()> {
+        let mut ballast = fs::File::create(self.cluster.member(place)?.data.join("ballast"))?;
+        let filled = std::io::copy(&mut std::io::repeat(0), &mut ballast);
+        ensure!(filled.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull));
+        Ok(())
     }
 
     /// Replaces the keys below the prefix while a follower is down, until it needs a snapshot. Returns that follower.
@@ -219,13 +216,35 @@ async fn keys_that_fill_the_volume_before_the_quota_can_be_replaced_and_installe
         test.fill_to(QUOTA_BYTES / 4).await?;
     }
     test.delete_all().await?;
-    // A snapshot from before the delete may not fit beside the follower's old keys.
-    for place in (0..3).filter(|place| *place != follower) {
-        test.snapshot_on(place).await?;
-    }
     test.cluster.spawn(follower)?;
     test.cluster.put(0, "probe", "").await?;
     caught_up(&test.cluster, follower).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_without_a_reserve_recovers_through_its_own_clients_deletes() -> Result<()> {
+    let mut test = Fixture::start(3, MINIMUM_BYTES, KEYS).await?;
+    let follower = test.a_follower().await?;
+    test.add_ballast(follower)?;
+    // Its log has a few segments, so it stops long before.
+    test.fill_batches(QUOTA_BYTES / 4).await?;
+    let (cluster, leader) = (&test.cluster, test.leader_status().await?);
+    let stopped = cluster.status(follower).await?;
+    ensure!(stopped.disk_full && stopped.last_index + 16 < leader.last_index, "{stopped:?}");
+
+    // It cannot apply these requests, so they time out although they take effect.
+    let mut client = cluster.member(follower)?.etcd()?;
+    let request = DeleteRangeRequest { key: "00".into(), range_end: "16".into(), ..<_>::default() };
+    let refusal = client.delete(request, WITHIN).await.err();
+    ensure!(refusal.as_ref().is_none_or(|it| it.message().starts_with(TIMED_OUT)), "{refusal:?}");
+    cluster.until(0, "the delete", |now| now.keys == 0).await?;
+    // A compaction keeps the tombstones of its own revision.
+    cluster.put(0, "probe", "").await?;
+    caught_up(cluster, 0).await?;
+    drop(client.compact(cluster.status(0).await?.revision, WITHIN).await);
+    caught_up(cluster, follower).await?;
+    cluster.put(follower, "probe", "again").await?;
+    Ok(())
 }
 
 /// Keys are in every snapshot, and the WAL grows to a snapshot's size, so these members may need their reserve.
@@ -259,8 +278,7 @@ async fn a_full_disk_takes_several_snapshots_while_writes_are_refused() -> Resul
     // With a third of the reserve, one snapshot frees too little for writes to resume.
     let data = &test.cluster.member(0)?.data;
     fs::write(data.join("snap/reserve"), vec![0; 8 << 20])?;
-    let filled = std::io::copy(&mut std::io::repeat(0), &mut fs::File::create(data.join("ballast"))?);
-    ensure!(filled.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull));
+    test.add_ballast(0)?;
     test.cluster.spawn(0)?;
     test.cluster.leader().await?;
     test.cluster.until(0, "a full disk", |now| now.disk_full).await?;

@@ -5,10 +5,10 @@ use prost::Message as _;
 use raft::StateRole;
 use raft::eraftpb::{self, ConfChangeV2};
 
-use super::Node;
 use super::membership::peers::{Audience, Report};
 use super::replication::announcements::Announcer;
 use super::requests::admin::{Answer, Stage};
+use super::{Node, SILENT_AFTER_TICKS};
 use crate::admin::AdminRequest;
 use crate::configuration;
 use crate::error::Refusal;
@@ -40,7 +40,10 @@ impl Node {
         self.tick_stalls();
         self.tick_raft();
         self.leader_may_have_changed();
+        self.tick_full_followers();
         if self.is_leader() {
+            let heard = self.peers.silent_ticks(now).filter(|(_, ticks)| *ticks < SILENT_AFTER_TICKS);
+            self.space.heard(heard.map(|(id, _)| id), self.members.conf_state());
             self.resize_append_windows();
             self.withdraw_if_stuck();
             self.note_caught_up();

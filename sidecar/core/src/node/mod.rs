@@ -33,6 +33,7 @@ use membership::members::Members;
 use membership::peers::{self, Peers};
 use progress::applying::Applying;
 use progress::durability::Durability;
+use progress::full_followers::FullFollowers;
 use progress::space::Space;
 use progress::stalls::Stalls;
 use progress::value_wait::Waits;
@@ -60,6 +61,10 @@ use crate::wire::{self, Envelope};
 
 /// How long a member may be silent before writes must do without it, in election timeouts: a restart takes less.
 const ABSENT_AFTER_TIMEOUTS: u64 = 30;
+/// A member is silent once it has missed this many heartbeats.
+const SILENT_AFTER_TICKS: u64 = 3;
+/// How much may be written without a silent member, if that takes the reserve of a full disk: an eighth of a default segment.
+const MAX_MISSED_BYTES: u64 = 8 << 20;
 
 /// The consensus node. See the module.
 pub struct Node {
@@ -71,6 +76,7 @@ pub struct Node {
     peers: Peers,
     applying: Applying,
     space: Space,
+    full_followers: FullFollowers,
     stalls: Stalls,
     waits: Waits,
     replica: ReplicaReport,
@@ -108,6 +114,7 @@ impl Node {
             peers: Peers::default(),
             applying: Applying::new(applied, config.buffers.backlog_bytes),
             space: Space::default(),
+            full_followers: FullFollowers::default(),
             stalls: Stalls::new(config.stall_ticks(), config.buffers.backlog_bytes),
             proposals: Proposals::new(config.max_pending, config.buffers.pending_bytes),
             reads: Reads::new(config.max_pending, config.nonce),
@@ -190,6 +197,9 @@ impl Node {
             self.pump_leases();
             self.start_snapshot();
             self.write_commit();
+            if !self.durability.is_writing() && self.raw.raft.raft_log.unstable_entries().is_empty() {
+                self.space.log_written();
+            }
         }
         self.out.fetch.extend(self.raw.store().take_fetches());
         self.applying.flushed();
@@ -286,12 +296,13 @@ impl Node {
 
     fn shortage(&mut self, shortage: Shortage) {
         let has_risen = shortage.memory > self.space.shortage().memory;
-        if self.space.short_of(shortage) {
+        let has_filled = self.space.short_of(shortage);
+        if has_filled {
             // The log that was kept for late followers is released at once: the next snapshot may take long.
             self.release_log();
         }
-        if has_risen && !self.is_leader() {
-            // Until the next tick, fast writers could use up the remaining memory.
+        if (has_risen || has_filled) && !self.is_leader() {
+            // Until the next tick, fast writers could use up the remaining memory or the reserve.
             self.report();
         }
     }
@@ -302,7 +313,7 @@ impl Node {
         let has_room = !self.is_leader() || self.has_room();
         Intake {
             is_behind: self.applying.is_behind(),
-            is_log_full: shortage.log,
+            is_log_full: shortage.log && shortage.log_allowance_bytes == 0 && self.is_leader(),
             is_short: shortage.quota || shortage.log || !has_room,
             low_on_memory: self
                 .memory_pressure()
@@ -320,9 +331,12 @@ impl Node {
             return true;
         }
         let Liveness { silent_ticks, leading_ticks, election_ticks } = self.liveness();
-        // One that restarts is back before the reserve of a full disk is used up.
+        // A silent member may only be restarting. The full disk's reserve stands in for it, but must last for the deletes.
         let is_there = |id| {
-            silent_ticks.get(&id).copied().unwrap_or(leading_ticks) < ABSENT_AFTER_TIMEOUTS * election_ticks
+            let silent = silent_ticks.get(&id).copied().unwrap_or(leading_ticks);
+            silent < SILENT_AFTER_TICKS
+                || (silent < ABSENT_AFTER_TIMEOUTS * election_ticks
+                    && self.space.missed_bytes(id) <= MAX_MISSED_BYTES)
         };
         peers::is_quorum(conf_state, |id| !is_full(&id) && is_there(id))
     }

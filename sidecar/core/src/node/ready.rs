@@ -343,7 +343,11 @@ impl Node {
         });
         let (pinned, trailing_bytes) =
             self.space.kept_log(snapshot, self.config.trailing_bytes, self.config.max_pinned_bytes);
-        let trailing = self.raw.store().trailing(snapshot, trailing_bytes);
+        let trailing = self
+            .raw
+            .store()
+            .trailing(snapshot, trailing_bytes)
+            .max(self.released_for_full_followers(snapshot));
         let below = if mutant!(ReleasedTooFar) {
             self.applying.applied()
         } else {
@@ -380,9 +384,12 @@ impl Node {
             self.raw.store().want_snapshot();
             self.space.snapshot_missing();
         }
+        if delivery == Delivery::NoRoom {
+            self.snapshot_did_not_fit(to);
+        }
         let status = match delivery {
             Delivery::Delivered => SnapshotStatus::Finish,
-            Delivery::Broken | Delivery::NoFile => SnapshotStatus::Failure,
+            Delivery::Broken | Delivery::NoRoom | Delivery::NoFile => SnapshotStatus::Failure,
         };
         self.raw.report_snapshot(to.0, status);
     }

@@ -165,6 +165,8 @@ struct Member {
     stalled: Option<Vec<ApplyTask>>,
     /// No batch becomes durable.
     is_disk_hung: bool,
+    /// A snapshot below this index does not fit on the disk.
+    smallest_fitting: Index,
 }
 
 /// The envelope of a forged message, as member `from` would send it to member `to`.
@@ -246,6 +248,7 @@ impl Member {
             released: Index(0),
             stalled: None,
             is_disk_hung: false,
+            smallest_fitting: Index(0),
         })
     }
 }
@@ -432,6 +435,9 @@ impl Cluster {
             let mut delivery = Delivery::Broken;
             if self.cut.contains(&(id, send.to)) {
                 // The snapshot never arrives.
+            } else if self.members.get(&send.to).is_some_and(|peer| send.header.index < peer.smallest_fitting)
+            {
+                delivery = Delivery::NoRoom;
             } else if let Some(file) = files.get(&send.header.index) {
                 if let Some(peer) = self.members.get_mut(&send.to).filter(|peer| !peer.down) {
                     peer.disk.files.insert(send.header.index, file.clone());

@@ -126,7 +126,7 @@ impl Metrics {
         raft.level_understood.set(i64::from(crate::process::level::supported().0));
         raft.pending_proposals.set(i64::try_from(node.pending_proposals).unwrap_or(i64::MAX));
         raft.pending_reads.set(i64::try_from(node.pending_reads).unwrap_or(i64::MAX));
-        let Shortage { disk, quota, log, memory } = node.shortage;
+        let Shortage { disk, quota, log, log_allowance_bytes: _, memory } = node.shortage;
         for (cause, stands) in [("disk", disk), ("log", log), ("quota", quota), ("memory", memory.is_full())]
         {
             raft.no_space.get_or_create_owned(&[("cause", cause.to_owned())]).set(i64::from(stands));

@@ -106,9 +106,13 @@ impl WalLog {
         if let Some((unneeded, _)) = self.delayed.take_if(|_| found.is_full) {
             self.release_now(unneeded)?;
             let again = self.complete_reserve()?;
-            found = if again.is_full { Found { is_log_full: again.is_log_full, ..found } } else { again };
+            found = if again.is_full {
+                Found { is_snapshot_due: found.is_snapshot_due, news: found.news, ..again }
+            } else {
+                again
+            };
         }
-        self.space.disk_measured(found.is_full, found.is_log_full);
+        self.space.disk_measured(&found);
         if found.is_snapshot_due {
             self.space.snapshot_is_due();
         }

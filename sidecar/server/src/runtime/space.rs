@@ -19,6 +19,7 @@ pub struct Space {
     snapshot_bytes: AtomicU64,
     disk_full: AtomicBool,
     log_full: AtomicBool,
+    log_allowance_bytes: AtomicU64,
     snapshot_due: AtomicBool,
     reserve_lost: AtomicBool,
 }
@@ -37,6 +38,7 @@ impl Space {
             snapshot_bytes: AtomicU64::new(0),
             disk_full: AtomicBool::new(false),
             log_full: AtomicBool::new(false),
+            log_allowance_bytes: AtomicU64::new(0),
             snapshot_due: AtomicBool::new(false),
             reserve_lost: AtomicBool::new(false),
         }
@@ -87,9 +89,10 @@ impl Space {
 
     /// The log's thread measured the disk: it is full if the reserve does not fit, and the log is full once it has also
     /// nearly used up its part of the reserve.
-    pub fn disk_measured(&self, is_full: bool, is_log_full: bool) {
-        self.disk_full.store(is_full, Ordering::Relaxed);
-        self.log_full.store(is_log_full, Ordering::Relaxed);
+    pub fn disk_measured(&self, found: &reserve::Found) {
+        self.disk_full.store(found.is_full, Ordering::Relaxed);
+        self.log_allowance_bytes.store(found.log_allowance_bytes, Ordering::Relaxed);
+        self.log_full.store(found.is_log_full, Ordering::Relaxed);
     }
 
     /// Only a snapshot frees the space of the WAL or of value files, and that space is needed.
@@ -127,6 +130,7 @@ impl Space {
             disk: self.disk_full.load(Ordering::Relaxed),
             quota: self.state_bytes.load(Ordering::Relaxed) >= self.quota_bytes,
             log: self.log_full.load(Ordering::Relaxed),
+            log_allowance_bytes: self.log_allowance_bytes.load(Ordering::Relaxed),
             memory: Pressure::from_percent(self.memory_percent.load(Ordering::Relaxed)),
         }
     }
@@ -139,14 +143,14 @@ mod tests {
     #[test]
     fn what_is_short_follows_what_was_measured_last() {
         let space = Space::new(100);
-        let short = |disk, quota, log| Shortage { disk, quota, log, memory: Pressure::NONE };
+        let short = |disk, quota, log| Shortage { disk, quota, log, ..Shortage::default() };
         space.state_measured(99, 0);
         assert_eq!(space.shortage(), short(false, false, false));
         space.state_measured(100, 107);
-        space.disk_measured(true, false);
+        space.disk_measured(&reserve::Found { is_full: true, ..<_>::default() });
         assert_eq!((space.shortage(), space.snapshot_bytes()), (short(true, true, false), 107));
         space.state_measured(5, 0);
-        space.disk_measured(false, true);
+        space.disk_measured(&reserve::Found { is_log_full: true, ..<_>::default() });
         assert_eq!(space.shortage(), short(false, false, true));
     }
 

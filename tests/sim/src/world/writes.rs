@@ -190,7 +190,12 @@ impl World {
                 self.at(wakes_at.as_micros() as u64, Happening::Process(at, Input::AskDisk));
             }
         }
-        running.shortage = Shortage { disk: found.is_full, log: found.is_log_full, ..running.shortage };
+        running.shortage = Shortage {
+            disk: found.is_full,
+            log: found.is_log_full,
+            log_allowance_bytes: found.log_allowance_bytes,
+            ..running.shortage
+        };
         running.is_snapshot_due |= found.is_snapshot_due;
         // The checks at the end of the run would miss a skipped retry if the member has restarted since.
         if let Some(due) = wakes_at.filter(|due| *due <= now) {

@@ -3,6 +3,7 @@
 pub(super) mod applying;
 pub(crate) mod committed;
 pub(super) mod durability;
+pub(super) mod full_followers;
 pub(super) mod health;
 mod memory;
 pub(super) mod space;

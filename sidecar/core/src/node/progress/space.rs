@@ -3,9 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::event::Damage;
+use crate::log::ConfState;
+use crate::log_view::WRITE_UNIT_BYTES;
 use crate::snapshot::SnapshotHeader;
 use crate::status::Shortage;
 use crate::types::{Index, MemberId};
+
+/// More than the log writes for an entry beside its data.
+const ENTRY_OVERHEAD_BYTES: u64 = 64;
 
 /// The part of the log that is kept for the receiver of a snapshot, which needs the entries after it next.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +40,12 @@ pub(in crate::node) struct Space {
     streams: BTreeMap<MemberId, Pin>,
     /// The receivers that have their snapshot, and are fetching what was written during its transfer.
     catching_up: BTreeMap<MemberId, Pin>,
+    /// The most disk space that the entries of this boot have taken.
+    taken_bytes: u64,
+    /// The part of it that the shortage is known to include.
+    written_bytes: u64,
+    /// On the leader, `taken_bytes` when each member was last heard.
+    taken_when_heard: BTreeMap<MemberId, u64>,
 }
 
 impl Space {
@@ -47,6 +58,33 @@ impl Space {
         let is_full_now = shortage.disk && !self.shortage.disk;
         self.shortage = shortage;
         is_full_now
+    }
+
+    /// Whether the log has room for entries with data of these lengths; if so, they count as taken.
+    pub(in crate::node) fn log_takes(&mut self, lengths: impl Iterator<Item = usize>) -> bool {
+        let bytes: u64 = lengths.map(|length| length as u64 + ENTRY_OVERHEAD_BYTES).sum();
+        let taken_bytes = self.taken_bytes + bytes.next_multiple_of(WRITE_UNIT_BYTES);
+        let fits =
+            !self.shortage.log || taken_bytes - self.written_bytes <= self.shortage.log_allowance_bytes;
+        if fits {
+            self.taken_bytes = taken_bytes;
+        }
+        fits
+    }
+
+    /// All entries are persisted. The disk is measured after each write, so the allowance begins anew.
+    pub(in crate::node) fn log_written(&mut self) {
+        self.written_bytes = self.taken_bytes;
+    }
+
+    pub(in crate::node) fn heard(&mut self, members: impl Iterator<Item = MemberId>, conf_state: &ConfState) {
+        self.taken_when_heard.extend(members.map(|id| (id, self.taken_bytes)));
+        self.taken_when_heard.retain(|id, _| conf_state.contains(*id));
+    }
+
+    /// How much the log has grown since the leader last heard the member.
+    pub(in crate::node) fn missed_bytes(&self, id: MemberId) -> u64 {
+        self.taken_bytes - self.taken_when_heard.get(&id).copied().unwrap_or_default()
     }
 
     /// Asks for a snapshot soon, however small the log is.
@@ -178,7 +216,8 @@ mod tests {
     use crate::memory_pressure::Pressure;
 
     const MAX_PINNED_BYTES: u64 = 1000;
-    const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: Pressure::NONE };
+    const FULL: Shortage =
+        Shortage { disk: true, quota: false, log: false, log_allowance_bytes: 0, memory: Pressure::NONE };
 
     #[test]
     fn a_snapshot_is_taken_when_it_is_wanted_due_or_the_log_outgrows_the_last_one() {

@@ -197,9 +197,12 @@ impl Node {
                 return false;
             }
         }
-        if !append.entries.is_empty() {
+        // raft-rs rejects an append beyond the log's end, which takes no room and tells the leader whether to send a snapshot.
+        let is_rejected = self.space.shortage().log && append.index > self.raw.raft.raft_log.last_index();
+        if !append.entries.is_empty() && !is_rejected {
+            let lengths = append.entries.iter().map(|entry| entry.data.len());
             let is_behind = self.applying.is_behind() && !self.waits_with_leader();
-            if is_behind || self.stalls.is_wal_queue_full() || self.space.shortage().log {
+            if is_behind || self.stalls.is_wal_queue_full() || !self.space.log_takes(lengths) {
                 return false;
             }
             self.applying.taken_in(&append.entries);
@@ -359,6 +362,10 @@ impl Node {
     }
 
     fn append(&mut self, entries: &[Bytes]) -> Result<(), Refusal> {
+        if !self.space.log_takes(entries.iter().map(Bytes::len)) {
+            let is_used_up = self.space.shortage().log_allowance_bytes == 0;
+            return Err(if is_used_up { Refusal::NoSpace } else { Refusal::TooManyRequests });
+        }
         let mut message = Message { from: self.config.own.id.0, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         message.entries = entries

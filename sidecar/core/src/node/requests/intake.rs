@@ -5,8 +5,8 @@
 //!
 //! A minority of full disks does not stop the cluster, because it can lose those members. The leader refuses commands that grow
 //! the state when no quorum of disks has room: otherwise the members with full disks would end one by one, and reads and deletes
-//! would fail, too. A member whose reserve is used up accepts no entry at all. It falls behind instead of ending, answers what it
-//! can, and catches up when there is space again.
+//! would fail, too. A follower whose reserve is used up falls behind instead of ending. It still forwards what frees space, and
+//! catches up when it has room again or the leader's snapshot fits.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -22,7 +22,7 @@ use crate::wire::{self, Payload};
 pub(in crate::node) struct Intake {
     /// Too many bytes wait for the applier.
     pub(in crate::node) is_behind: bool,
-    /// The log has room for terms and votes only.
+    /// The leader's log has room for terms and votes only.
     pub(in crate::node) is_log_full: bool,
     /// There is no room to grow the state, here or on a quorum of the disks.
     pub(in crate::node) is_short: bool,

@@ -6,7 +6,8 @@ use crate::mvcc::{Command, Compact, DeleteRange, KeyRange, KvOp, Put, Txn, TxnOp
 use crate::node::progress::applying::MAX_BACKLOG_ENTRIES;
 use crate::status::Shortage;
 
-const NONE: Shortage = Shortage { disk: false, quota: false, log: false, memory: Pressure::NONE };
+const NONE: Shortage =
+    Shortage { disk: false, quota: false, log: false, log_allowance_bytes: 0, memory: Pressure::NONE };
 const QUOTA: Shortage = Shortage { quota: true, ..NONE };
 const DISK: Shortage = Shortage { disk: true, ..NONE };
 const LOG: Shortage = Shortage { disk: true, log: true, ..NONE };
@@ -139,6 +140,78 @@ fn the_room_of_a_silent_member_does_not_count() {
 }
 
 #[test]
+fn writes_without_a_silent_member_leave_most_of_a_full_disks_reserve() {
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
+    cluster.short(3, DISK);
+    cluster.members.get_mut(&MemberId(2)).unwrap().down = true;
+    (0..SILENT_AFTER_TICKS).for_each(|_| cluster.tick());
+    let put = KvOp::Put(Put { value: vec![0; 512 << 10].into(), ..put_op() });
+    let written = (0..40).take_while(|_| cluster.command(1, put.clone()).is_ok()).count();
+    assert_eq!(written as u64, MAX_MISSED_BYTES / (512 << 10));
+    assert_eq!(cluster.command(3, KvOp::DeleteRange(delete_op())), Ok(()));
+}
+
+#[test]
+fn the_last_segment_takes_deletes_within_its_allowance() {
+    for names in [&["a"][..], &["a", "b", "c"]] {
+        let (mut cluster, last) = (Cluster::formed(names), names.len() as u64);
+        (1..=last).rev().for_each(|id| cluster.short(id, Shortage { log_allowance_bytes: 8 << 10, ..LOG }));
+        assert_eq!(cluster.command(last, KvOp::Put(put_op())), Err(Refusal::NoSpace));
+        for _ in 0..5 {
+            assert_eq!(cluster.command(last, KvOp::DeleteRange(delete_op())), Ok(()));
+        }
+        let range = KeyRange { key: vec![1; 8 << 10].into(), end: Bytes::new() };
+        let large = KvOp::DeleteRange(DeleteRange { range, prev_kv: false });
+        assert_eq!(cluster.command(1, large), Err(Refusal::TooManyRequests));
+        cluster.short(1, LOG);
+        assert_eq!(cluster.command(1, KvOp::DeleteRange(delete_op())), Err(Refusal::NoSpace));
+    }
+}
+
+#[test]
+fn a_follower_without_a_reserve_forwards_a_delete_and_gets_a_snapshot_from_an_idle_leader() {
+    for changes_leader in [false, true] {
+        let mut cluster = Cluster::formed(&["a", "b", "c"]);
+        cluster.short(3, LOG);
+        cluster.put(1, "too much").unwrap();
+        let before = cluster.journal(1).len();
+        assert_ne!(cluster.command(3, KvOp::DeleteRange(delete_op())), Err(Refusal::NoSpace));
+        assert_eq!(cluster.journal(1).len(), before + 1);
+        if changes_leader {
+            cluster.event(MemberId(1), Event::Drain);
+            cluster.until("handed over", |c| c.leader() == Some(MemberId(2)));
+        }
+        cluster.until("a snapshot", |c| c.journal(3) == c.journal(1));
+    }
+}
+
+#[test]
+fn a_snapshot_that_does_not_fit_is_followed_by_newer_ones_at_growing_intervals() {
+    let mut cluster = Cluster::formed(&["a", "b", "c"]);
+    let snapshot = |c: &Cluster| c.members[&MemberId(1)].node.status().snapshot;
+    let set_follower = |c: &mut Cluster, down, smallest_fitting| {
+        let follower = c.members.get_mut(&MemberId(3)).unwrap();
+        (follower.down, follower.smallest_fitting) = (down, smallest_fitting);
+    };
+    set_follower(&mut cluster, true, Index(u64::MAX));
+    let lacked = cluster.members[&MemberId(1)].node.status().last.next();
+    cluster.put(1, &"x".repeat(4 << 10)).unwrap();
+    assert!(first_after(&mut cluster, 100 << 20) > lacked, "the follower needs a snapshot");
+    set_follower(&mut cluster, false, Index(u64::MAX));
+    let mut taken = BTreeSet::from([snapshot(&cluster)]);
+    for _ in 0..100 {
+        cluster.put(1, "x").unwrap();
+        cluster.tick();
+        taken.insert(snapshot(&cluster));
+    }
+    assert_eq!(taken.len(), 3, "one at once, and one after four election timeouts");
+    cluster.command(1, KvOp::DeleteRange(delete_op())).unwrap();
+    let after_delete = cluster.members[&MemberId(1)].node.status().last;
+    set_follower(&mut cluster, false, after_delete);
+    cluster.until("a snapshot that fits", |c| c.journal(3) == c.journal(1));
+}
+
+#[test]
 fn a_leader_on_a_full_disk_hands_over_to_a_member_with_room() {
     for shortage in [DISK, LOG] {
         let mut cluster = Cluster::formed(&["a", "b", "c"]);
@@ -169,7 +242,7 @@ fn a_member_whose_log_has_no_room_takes_no_entry_in_and_catches_up_when_it_has()
     let mut cluster = Cluster::formed(&["a", "b", "c"]);
     cluster.short(3, LOG);
     let last = cluster.members[&MemberId(3)].node.status().last;
-    assert_eq!(cluster.command(3, KvOp::DeleteRange(delete_op())), Err(Refusal::NoSpace));
+    assert_eq!(cluster.command(3, KvOp::Put(put_op())), Err(Refusal::NoSpace));
     for n in 0..5 {
         cluster.put(1, &format!("{n}")).unwrap();
     }

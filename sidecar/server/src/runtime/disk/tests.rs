@@ -82,7 +82,8 @@ impl Bench {
     }
 }
 
-const FULL: Shortage = Shortage { disk: true, quota: false, log: false, memory: Pressure::NONE };
+const FULL: Shortage =
+    Shortage { disk: true, quota: false, log: false, log_allowance_bytes: 0, memory: Pressure::NONE };
 
 #[test]
 fn an_idle_log_keeps_two_segments_and_the_room_of_a_snapshot() {
@@ -119,6 +120,22 @@ fn a_full_disk_is_told_while_it_lasts_and_the_reserve_comes_back_by_itself() {
     assert_eq!(bench.idle(), Prepared::Done);
     assert_eq!(bench.space.shortage(), Shortage::default());
     assert!(bench.log.writer.usage().is_reserve_complete);
+}
+
+#[test]
+fn the_first_half_of_the_last_segment_is_for_entries() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.idle(), Prepared::Done);
+    bench.fs.with_faults(|faults| faults.allocate = Some(std::io::ErrorKind::StorageFull));
+    for kib in [900, 900, 300] {
+        bench.append(kib);
+    }
+    assert_eq!(
+        bench.space.shortage(),
+        Shortage { log: true, log_allowance_bytes: SEGMENT_BYTES / 4, ..FULL }
+    );
+    bench.append(250);
+    assert_eq!(bench.space.shortage(), Shortage { log: true, ..FULL });
 }
 
 #[test]

@@ -20,7 +20,7 @@ use outrigger_tls::Expected;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::Local;
 use super::claim::{Claim, stopped, verify};
@@ -39,6 +39,9 @@ const CHECKED_BYTES_A_SECOND: u64 = 20 << 20;
 /// Consecutive attempts without progress before the transfer fails; raft retries it later.
 const ATTEMPTS: u32 = 5;
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(200);
+
+/// The receiver's disk is full. `RESOURCE_EXHAUSTED` says that another stream is being received.
+const NO_ROOM: Code = Code::OutOfRange;
 
 /// Why a snapshot did not arrive.
 #[derive(Debug, thiserror::Error)]
@@ -107,6 +110,7 @@ fn delivery_of(outcome: &Result<(), TransferError>) -> Delivery {
         Ok(()) => Delivery::Delivered,
         Err(TransferError::Snapshot(AccessError::Stopping(_))) => Delivery::Broken,
         Err(TransferError::Snapshot(_)) => Delivery::NoFile,
+        Err(TransferError::Refused(status)) if status.code() == NO_ROOM => Delivery::NoRoom,
         Err(
             TransferError::NoAddress
             | TransferError::Dial(_)
@@ -323,12 +327,13 @@ fn transfer_of(target: &SnapshotTarget) -> Transfer {
     Transfer { id, crc: target.checksum, len: target.total_bytes }
 }
 
-/// `DATA_LOSS` if the received bytes are wrong and the sender must resume, `INTERNAL` if this disk failed.
+/// `DATA_LOSS` if the received bytes are wrong and the sender must resume, [`NO_ROOM`] if this disk is full, `INTERNAL` if this disk failed.
 fn internal(error: AccessError) -> Status {
     use outrigger_shell::snapshots::SnapshotError;
     use outrigger_storage::snapshot_store::StoreError as Store;
     let text = outrigger_text::error_chain(&error);
     match error {
+        AccessError::File(error) if error.is_no_space() => Status::new(NO_ROOM, text),
         AccessError::File(SnapshotError::Store(
             Store::OutOfOrder { .. }
             | Store::BadPiece { .. }
