@@ -59,6 +59,19 @@ def test_ignored_files_stay_only_while_no_other_candidate_has_led(start):
     assert first.report()["warnings"] == []
 
 
+def test_a_scratch_directory_loses_what_a_run_has_added_once_another_candidate_has_led(start, site):
+    scratch = site.folder / "scratch"
+    (scratch / "config").mkdir(parents=True)
+    (scratch / "config/rendered").touch()
+    hosts, first = start(SOCKET)
+    first.flags.append(f"--scratch={scratch}:{site.folder}/absent")
+    Client(restart(hosts, first)).do(f"os.mkdir('{scratch}/sessions')").do(write(f"{scratch}/sessions/a")).do(write(f"{scratch}/config/b"))
+    Client(restart(hosts, first)).do(f"assert os.path.exists('{scratch}/sessions/a')")
+    second = standby_of(hosts)
+    assert hand_over(hosts, first) is second and hand_over(hosts, second) is first
+    assert sorted(path.name for path in scratch.rglob("*")) == ["config", "rendered"]
+
+
 def test_ignored_files_do_not_outlast_changes_that_were_not_stored(start):
     hosts, host = start("--ignore=cache")
     Client(hosts.leader()).do(write("cache"))
@@ -158,7 +171,7 @@ def test_a_new_version_that_fails_leaves_the_earlier_files_unless_it_has_sent_so
 @needs_root
 def test_a_query_to_the_name_server_does_not_end_the_trial(start, site):
     hosts, host = start(SOCKET, "--program-version=1")
-    (site.folder / "resolv.conf").write_text(f"nameserver {host.ip}\noptions attempts:1\n")
+    (site.folder / "resolv.conf").write_text(f"nameserver {host.ip}\noptions attempts:1 timeout:1\n")
     prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind {site.folder}/resolv.conf /etc/resolv.conf && exec "$@"', "-"]
     code = f"socket.socket(type=socket.SOCK_DGRAM).sendto(b'unconnected!', ({host.ip!r}, 53)); socket.getaddrinfo('db.test.', 1)"
     with socket.socket(type=socket.SOCK_DGRAM) as server:

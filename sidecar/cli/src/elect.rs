@@ -32,6 +32,7 @@ fn options(args: ElectArgs) -> Result<wrapper::Options, CliError> {
         root,
         ignore,
         confirmed_ignore,
+        scratch: stored.scratch,
         set_aside: set_aside.unwrap_or_else(state_directory),
         host: wrapper::host_name(),
         wanted_host: stored.wanted_hostname,

@@ -22,6 +22,8 @@ pub const SHARED_VOLUME_VARIABLE: &str = "OUTRIGGER_FILES_SHARED_VOLUME";
 pub const TRIAL_VARIABLE: &str = "OUTRIGGER_FILES_TRIAL_SECONDS";
 /// The host name that the operator has asked Kubernetes for, which may not have granted it. It is no flag either.
 pub const HOSTNAME_VARIABLE: &str = "OUTRIGGER_FILES_HOSTNAME";
+/// The program's `/tmp` and its other emptyDirs, separated by colons. It is no flag either.
+pub const SCRATCH_VARIABLE: &str = "OUTRIGGER_FILES_SCRATCH";
 /// The processes of a probe have this variable. What the program sends them does not end the trial of a new version.
 pub const PROBE_VARIABLE: &str = "OUTRIGGER_IS_PROBE";
 /// With this variable, the sidecar's program only prints its command line. `kubectl outrigger adopt` mounts it over an image's entrypoint.

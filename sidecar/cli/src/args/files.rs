@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use outrigger_gate::Route;
-use outrigger_settings::files::{HOSTNAME_VARIABLE, OWNER_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
+use outrigger_settings::files::{
+    HOSTNAME_VARIABLE, OWNER_VARIABLE, SCRATCH_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE,
+};
 use outrigger_settings::singleton::ELECTION;
 
 use super::archive::{PointArgs, SourceArgs};
@@ -43,6 +45,9 @@ pub(crate) struct StoredArgs {
     /// The host name that the pod should have
     #[arg(long, hide = true, env = HOSTNAME_VARIABLE)]
     pub(crate) wanted_hostname: Option<String>,
+    /// The pod's directories that lose what a run has added once another candidate has led
+    #[arg(long, hide = true, env = SCRATCH_VARIABLE, value_delimiter = ':')]
+    pub(crate) scratch: Vec<PathBuf>,
     /// Where to keep the files that a restore or an import replaces [default: outrigger in $XDG_STATE_HOME, or in ~/.local/state]
     #[arg(long, value_name = "DIR", requires = "files")]
     pub(crate) set_aside: Option<PathBuf>,

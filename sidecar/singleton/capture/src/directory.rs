@@ -7,6 +7,8 @@
 mod ignored;
 mod owner;
 mod replaced;
+mod scratch;
+mod sweep;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write as _};

@@ -118,6 +118,7 @@ impl<K: Keyspace> Adoption<'_, K> {
             root: self.root.to_owned(),
             ignore: self.ignore.clone(),
             confirmed_ignore: Ignore::default(),
+            scratch: Vec::new(),
             set_aside: self.scratch.to_owned(),
             host: String::new(),
             wanted_host: None,

@@ -29,6 +29,8 @@ pub struct Options {
     pub ignore: Ignore,
     /// The patterns among them that may drop files which are stored.
     pub confirmed_ignore: Ignore,
+    /// Other directories, from which what a run has added is removed together with the ignored files.
+    pub scratch: Vec<PathBuf>,
     /// Where the files go that a restore or an import has replaced.
     pub set_aside: PathBuf,
     /// The host's name, as the program sees it.

@@ -157,6 +157,7 @@ impl<K: Keyspace> Files<K> {
             return Err(FilesError::Objection(objection));
         }
         self.move_replaced()?;
+        self.directory.note_scratch(&self.options.scratch)?;
         mirror.prepare_run()?;
         Ok(Some(Prepared {
             dropped: mirror.ignored_paths(),

@@ -26,7 +26,7 @@ pub(crate) struct Succession {
 }
 
 impl<K: Keyspace> Files<K> {
-    /// Removes the ignored files, unless the last run was here and has stored all its changes. The mirror is dropped if it is affected.
+    /// Removes the ignored and scratch files, unless the last run was here and has stored all its changes. The mirror is dropped if it is affected.
     pub(crate) fn clear_ignored(
         &self,
         stored: Position,
@@ -44,6 +44,7 @@ impl<K: Keyspace> Files<K> {
         {
             return Ok(());
         }
+        self.directory.clear_scratch(&self.options.scratch)?;
         let removed = self.directory.remove_ignored();
         if !matches!(removed, Ok(false)) {
             *mirror = None;

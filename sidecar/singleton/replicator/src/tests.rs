@@ -42,6 +42,7 @@ fn candidate(root: &Path, keyspace: &InMemory) -> Candidate {
         root: root.to_owned(),
         ignore: Ignore::new(&["*.tmp".to_owned()]).unwrap(),
         confirmed_ignore: Ignore::default(),
+        scratch: Vec::new(),
         set_aside: root.with_extension("replaced"),
         host: "host".to_owned(),
         wanted_host: None,

@@ -2,6 +2,7 @@
 
 mod init;
 pub(super) mod routes;
+mod scratch;
 mod shared;
 
 use outrigger_plan::singleton::STAYS_UP_FOR;
@@ -32,6 +33,8 @@ pub struct Files {
     pub init_containers: Vec<String>,
     /// Another container can change a persistent volume of the program, where the wrapper does not see it.
     pub shares_volume: bool,
+    /// The directories from which the wrapper removes what a run has added, once another pod has led.
+    pub scratch: Vec<String>,
     /// For how long a new version must stay up, if that is longer than usual.
     pub trial_seconds: Option<u64>,
 }
@@ -74,6 +77,7 @@ pub(super) fn read(cluster: &RaftCluster, container: &Value) -> Result<Option<Fi
         routes: routes::routes(spec),
         init_containers,
         shares_volume: shared::shares_volume(&spec.template, container),
+        scratch: scratch::directories(&spec.template, container, &files.volume),
         trial_seconds: spec
             .min_ready_seconds
             .and_then(|seconds| u64::try_from(seconds).ok())

@@ -9,7 +9,7 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
-use super::ignored::opening;
+use super::sweep::opening;
 use super::{Directory, for_writing, mark, open};
 use crate::error::DirectoryError;
 use crate::scope::OWN;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1 as core;
-use outrigger_settings::files::{SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
+use outrigger_settings::files::{SCRATCH_VARIABLE, SHARED_VOLUME_VARIABLE, TRIAL_VARIABLE};
 use outrigger_settings::singleton::{self as wrapper, Container, ELECTION, SOCKET, VARIABLE};
 use serde_json::{Value, json};
 
@@ -153,6 +153,13 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
     }
     if singleton.files.as_ref().is_some_and(|files| files.shares_volume) {
         prepend(container, "env", json!({"name": SHARED_VOLUME_VARIABLE, "value": "true"}));
+    }
+    if let Some(files) = singleton.files.as_ref().filter(|files| !files.scratch.is_empty()) {
+        prepend(
+            container,
+            "env",
+            json!({"name": SCRATCH_VARIABLE, "value": escape(&files.scratch.join(":"))}),
+        );
     }
     if let Some(seconds) = singleton.files.as_ref().and_then(|files| files.trial_seconds) {
         prepend(container, "env", json!({"name": TRIAL_VARIABLE, "value": seconds.to_string()}));
