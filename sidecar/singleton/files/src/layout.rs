@@ -9,6 +9,7 @@
 //! | `hold` | No new run starts, because an adoption is being undone: the token of the last run, and the RaftCluster's mark |
 //! | `import` | It has a lease while an import runs. During an adoption it has none, and names the stage and the mark |
 //! | `owner` | On Kubernetes, the mark of the RaftCluster that has stored, imported or accepted the files |
+//! | `run` | The token and the host of the last run or import, as JSON |
 //! | `t` GENERATION FILE INDEX CUT | A [record](crate::record) with 128 KiB of a file. Index 0 has its entry too |
 //! | `t` GENERATION `~` CUT PART | A record with the small changes of a cut |
 //! | `versions` | The latest versions of the program, as JSON |
