@@ -45,7 +45,9 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
     cluster
         .until("a new member", |status| {
             ensure!(ids(status).get("rot-2").is_some_and(|id| Some(id) != members.get("rot-2")));
-            ensure!(condition(status, "Ready").is_some_and(|(holds, _)| holds));
+            // The plan's reasons rank higher, so this one also shows that the replacement has ended.
+            let ready = status.conditions.iter().find(|found| found.type_ == "Ready");
+            ensure!(ready.is_some_and(|it| it.status == "False" && it.reason == "KeysLost"), "{ready:?}");
             Ok(())
         })
         .await?;

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_diverged_cluster_is_degraded_and_stays_ready() {
+    fn a_diverged_cluster_is_degraded_and_not_ready_until_it_heals() {
         let mut facts = healthy(3);
         report(&mut facts, 0, 1, Side::Undecided, &[1, 2]);
         let diverged = status(&facts, &RaftClusterStatus::default());
@@ -150,10 +150,11 @@ mod tests {
             found.map(|found| found.reason.clone())
         };
         assert_eq!(reason(&diverged, "StateMachineDiverged").as_deref(), Some("NoMajorityAgrees"));
-        assert_eq!(reason(&diverged, "Ready").as_deref(), Some("Settled"));
+        assert_eq!(["Ready", "Stalled"].map(|kind| reason(&diverged, kind)), [None, None]);
         assert_eq!(diverged.phase, Some(Phase::Degraded));
         assert_eq!(diverged.members[0].message.as_deref(), Some("its state machine diverged at command 1"));
         let healed = status(&healthy(3), &diverged);
         assert_eq!((reason(&healed, "StateMachineDiverged"), healed.phase), (None, Some(Phase::Healthy)));
+        assert_eq!(reason(&healed, "Ready").as_deref(), Some("Settled"));
     }
 }

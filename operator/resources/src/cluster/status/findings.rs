@@ -11,6 +11,8 @@ pub enum Severity {
     Changing,
     /// The application crashes in every pod, or is locked out.
     Crashing,
+    /// Data is lost, or may be wrong. This ranks below the plan and does not set `Stalled`, so that a fix can roll out.
+    WrongData,
     /// The plan takes a step, or waits.
     Planned,
     /// Objects differ from the spec while nothing may be changed.
@@ -178,10 +180,10 @@ fn add_problem(member: &mut MemberStatus, problem: String) {
 }
 
 fn rank(status: &mut RaftClusterStatus, severity: Severity, verdict: &Verdict, context: Context<'_>) {
-    use Severity::{Blocked, Changing, Crashing, Paused, PlanStalled, Planned, Refused, Stopped};
+    use Severity::{Blocked, Changing, Crashing, Paused, PlanStalled, Planned, Refused, Stopped, WrongData};
     let overrides: &[(&str, bool)] = match severity {
         Planned | PlanStalled => &[],
-        Crashing | Paused => &[(READY, false)],
+        Crashing | WrongData | Paused => &[(READY, false)],
         Changing => &[(READY, false), (RECONCILING, true)],
         Blocked | Refused | Stopped => &[(READY, false), (RECONCILING, false), (STALLED, true)],
     };

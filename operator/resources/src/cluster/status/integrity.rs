@@ -6,6 +6,12 @@ use outrigger_proto::migration;
 use crate::cluster::facts::{Facts, Integrity};
 use crate::crd::conditions::{Reason, Verdict};
 
+/// The [`verdict`], if clients miss data because of it. Damage that another copy repairs does not count.
+pub(super) fn wrong_data(facts: &Facts) -> Option<Verdict> {
+    let reasons = [Reason::ValueAwaited, Reason::KeysLost, Reason::MigrationUnverified];
+    verdict(facts).filter(|found| reasons.contains(&found.reason))
+}
+
 /// The most urgent finding gives the reason, and the message has all of them.
 pub(super) fn verdict(facts: &Facts) -> Option<Verdict> {
     let reports = || facts.all_reports().filter_map(|(pod, report)| Some((pod, report.integrity?)));
@@ -89,6 +95,33 @@ mod tests {
                 (Some(Phase::Degraded), "True", reason)
             );
             assert!(found.message.contains(remedy), "{}", found.message);
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_not_ready_for_as_long_as_clients_miss_data() {
+        let now = Time(<_>::default());
+        let status = |facts: &Facts, previous: &RaftClusterStatus| {
+            decide(facts, Context { previous, generation: None, now: &now }).1
+        };
+        let ready = |status: &RaftClusterStatus| {
+            let found = status.conditions.iter().find(|found| found.type_ == conditions::READY).unwrap();
+            format!("{} {}", found.status, found.reason)
+        };
+        let intact = Integrity::default();
+        for (integrity, migration, expected) in [
+            (Integrity { damaged_files: 1, ..intact }, "", "True Settled"),
+            (Integrity { lost_keys: 1, damaged_files: 1, ..intact }, "", "False KeysLost"),
+            (Integrity { awaited_value: Some(Index(7)), ..intact }, "", "False ValueAwaited"),
+            (intact, migration::UNFINISHED, "False MigrationUnverified"),
+        ] {
+            let mut facts = healthy(1);
+            edit(&mut facts, 0, |report| {
+                (report.integrity, report.migration_problem) = (Some(integrity), migration.to_owned());
+            });
+            let found = status(&facts, &RaftClusterStatus::default());
+            assert_eq!(ready(&found), expected);
+            assert_eq!(ready(&status(&healthy(1), &found)), "True Settled", "after {expected}");
         }
     }
 }

@@ -121,11 +121,16 @@ pub fn draft(
         conditions: previous.conditions.clone(),
     };
     verdicts::of_plan(findings, facts, decision, &counts, context);
-    findings.set(conditions::DIVERGED, verdicts::diverged(facts));
+    findings.raise(Severity::WrongData, integrity::wrong_data(facts));
+    findings.set_and_raise(conditions::DIVERGED, Severity::WrongData, verdicts::diverged(facts));
     findings.set(conditions::VOLUMES_TERMINATING, verdicts::volumes_terminating(facts));
     verdicts::space_low(findings, facts, &counts, previous);
     findings.set(conditions::STATE_MACHINE_NOT_READY, verdicts::state_machines(facts));
-    findings.set(conditions::STATE_MACHINE_DIVERGED, divergence::verdict(facts));
+    findings.set_and_raise(
+        conditions::STATE_MACHINE_DIVERGED,
+        Severity::WrongData,
+        divergence::verdict(facts),
+    );
     let outage = Outage::of(facts);
     findings.set(conditions::APPLICATION_UNAVAILABLE, outage.map(Outage::verdict));
     // Only crashes turn `Ready` off. A readiness probe may fail during a failover, or wait for data that is loaded once the cluster is `Ready`.
