@@ -13,7 +13,7 @@ use std::io;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use outrigger_resources::backup::{ExclusionArgs, stale_lock_risk};
+use outrigger_resources::backup::ExclusionArgs;
 use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_resources::cluster::recovery;
 use outrigger_resources::crd::archive::RestorePoint;
@@ -68,7 +68,7 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
         request.cancel = true;
     } else {
         let choice = choice.map_err(Refusal::Exclusions)?;
-        say(&consequences(&cluster, &choice, &proposal.lost));
+        say(&consequences(&choice, &proposal.lost));
         request.lost = proposal.lost.into_iter().collect();
         request.on_restore = Some(choice).filter(|_| how.exclusions != ExclusionArgs::default());
     }
@@ -93,14 +93,11 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     follow::follow(reader, request.attempt, request.cancel).await
 }
 
-/// What the recovery does beside choosing the data, and what it risks.
-fn consequences(cluster: &RaftCluster, choice: &OnRestore, lost: &BTreeSet<String>) -> String {
+/// What the recovery does beside choosing the data.
+fn consequences(choice: &OnRestore, lost: &BTreeSet<String>) -> String {
     let mut lines = vec![CONSEQUENCES.to_owned()];
     let excluded = Some(choice.exclusions()).filter(|excluded| !excluded.is_empty());
     lines.extend(excluded.map(|excluded| format!("The new cluster does not get: {excluded}.")));
-    lines.extend(stale_lock_risk(&cluster.spec, choice).map(|risk| {
-        format!("WARNING: {risk}.\nFor this recovery only, use --exclude-leased-keys, --exclude-prefix or --keep-all-keys.")
-    }));
     if !lost.is_empty() {
         lines.push(format!(
             "The recovery goes on without: {}. Those on a node that is not ready are force-deleted. Power such a node off first, or the \
@@ -254,16 +251,10 @@ mod tests {
     }
 
     #[test]
-    fn the_prompt_names_the_risk_until_the_user_has_chosen() {
-        let cluster =
-            RaftCluster::new("orders", serde_json::from_value(json!({"leaderService": {}})).unwrap());
-        let prompt = |choice: Value| {
-            consequences(&cluster, &serde_json::from_value(choice).unwrap(), &BTreeSet::new())
-        };
-        assert!(prompt(json!({})).contains("--exclude-leased-keys"));
+    fn the_prompt_names_the_excluded_keys() {
+        let prompt = |choice: Value| consequences(&serde_json::from_value(choice).unwrap(), &BTreeSet::new());
         assert_eq!(prompt(json!({"keepAllKeys": true})), CONSEQUENCES);
-        let chosen = prompt(json!({"excludePrefixes": ["/locks"]}));
-        assert!(chosen.contains("/locks") && !chosen.contains("WARNING"), "{chosen}");
+        assert!(prompt(json!({"excludePrefixes": ["/locks"]})).contains("/locks"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use outrigger_resources::backup::{ExclusionConflict, UPLOADED, measure, staged_for, stale_lock_risk};
+use outrigger_resources::backup::{ExclusionConflict, UPLOADED, measure, staged_for};
 use outrigger_resources::cluster::ids::{ClusterName, PodId};
 use outrigger_resources::crd::{FoundingState, RaftCluster};
 use outrigger_resources::output;
@@ -65,14 +65,7 @@ async fn store_exclusions(
     let checked = how.exclusions.checked_choice(&cluster.spec, cluster.spec.on_restore.as_ref());
     checked.map_err(|problem| PluginError::UploadExclusions(ExclusionConflict::Invalid(problem)))?;
     let change = how.exclusions.spec_change(cluster.spec.on_restore.as_ref());
-    let Some(choice) = change.map_err(PluginError::UploadExclusions)? else {
-        if let Some(risk) =
-            stale_lock_risk(&cluster.spec, &cluster.spec.on_restore.clone().unwrap_or_default())
-        {
-            output::line(&mut io::stderr(), &format!("warning: {risk}")).ok();
-        }
-        return Ok(());
-    };
+    let Some(choice) = change.map_err(PluginError::UploadExclusions)? else { return Ok(()) };
     let patch = Patch::Merge(json!({"spec": {"onRestore": choice}}));
     let api: Api<RaftCluster> = Api::namespaced(reader.client.clone(), reader.namespace);
     // Flux removes fields that are owned by kubectl's field managers.

@@ -1,4 +1,4 @@
-//! The command-line flags that exclude keys from a restore or a recovery, and the refusal or warning for users who have not chosen.
+//! The command-line flags that exclude keys from a restore or a recovery, and the refusal for users who have not chosen.
 
 use outrigger_proto::restore::prefix_problem;
 
@@ -88,21 +88,19 @@ impl ExclusionArgs {
     }
 }
 
-/// The warning for a restore or a recovery with this choice; `None` if the user has chosen, or if the application has neither volumes
+/// Why a restore or a recovery with this choice must not start; `None` if the user has chosen, or if the application has neither volumes
 /// nor a leader Service.
-#[must_use]
-pub fn stale_lock_risk(spec: &RaftClusterSpec, choice: &OnRestore) -> Option<&'static str> {
-    let has_state_outside = !spec.volume_claim_templates.is_empty() || spec.leader_service.is_some();
-    (has_state_outside && !choice.is_stated()).then_some(STALE_LOCK_RISK)
-}
-
-/// Why a restore or a recovery with this choice must not start; `None` if the user has chosen, or if the application has no volumes.
 ///
-/// No default is safe: keeping a lock can lose the writes on those volumes, and a leased key may be data.
+/// No default is safe: keeping a lock can lose the application's writes, and a leased key may be data. A singleton's leader Service does
+/// not count, because no wrapper resumes a restored candidacy.
 #[must_use]
 pub fn missing_choice(spec: &RaftClusterSpec, choice: &OnRestore) -> Option<String> {
-    let risk = stale_lock_risk(spec, choice).filter(|_| !spec.volume_claim_templates.is_empty())?;
-    Some(format!("spec.onRestore is required with spec.volumeClaimTemplates, because {risk}"))
+    let fields = [
+        (!spec.volume_claim_templates.is_empty(), "spec.volumeClaimTemplates"),
+        (spec.leader_service.is_some() && spec.singleton.is_none(), "spec.leaderService"),
+    ];
+    let (_, field) = fields.into_iter().find(|(is_set, _)| *is_set && !choice.is_stated())?;
+    Some(format!("spec.onRestore is required with {field}, because {STALE_LOCK_RISK}"))
 }
 
 fn prefix(text: &str) -> Result<String, String> {
@@ -162,18 +160,20 @@ mod tests {
     }
 
     #[test]
-    fn without_a_choice_an_application_with_volumes_is_refused_and_one_with_a_leader_service_is_warned() {
+    fn without_a_choice_an_application_with_volumes_or_a_leader_service_is_refused() {
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         let volumes = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]});
-        for (spec, choice, is_warned, is_refused) in [
-            (json!({}), json!({}), false, false),
-            (json!({"leaderService": {}}), json!({}), true, false),
-            (volumes.clone(), json!({"excludePrefixes": []}), true, true),
-            (volumes.clone(), json!({"keepAllKeys": true}), false, false),
-            (volumes, json!({"excludeLeasedKeys": true}), false, false),
+        let follows_key = json!({"leaderService": {"key": "/leader"}});
+        for (spec, choice, is_refused) in [
+            (json!({}), json!({}), false),
+            (follows_key.clone(), json!({}), true),
+            (follows_key, json!({"excludeLeasedKeys": true}), false),
+            (json!({"leaderService": {}, "singleton": {"container": "app"}}), json!({}), false),
+            (volumes.clone(), json!({"excludePrefixes": []}), true),
+            (volumes.clone(), json!({"keepAllKeys": true}), false),
+            (volumes, json!({"excludeLeasedKeys": true}), false),
         ] {
             let (spec, choice) = (serde_json::from_value(spec).unwrap(), stated(choice));
-            assert_eq!(stale_lock_risk(&spec, &choice).is_some(), is_warned, "{choice:?}");
             let checked = |words| flags(words).unwrap().checked_choice(&spec, Some(&choice));
             assert_eq!(
                 checked(&[]).is_err_and(|why| why.contains("--keep-all-keys")),

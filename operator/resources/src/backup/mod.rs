@@ -9,7 +9,7 @@ mod review;
 mod slot;
 mod source;
 
-pub use self::exclusions::{ExclusionArgs, ExclusionConflict, missing_choice, stale_lock_risk};
+pub use self::exclusions::{ExclusionArgs, ExclusionConflict, missing_choice};
 pub use self::measure::measure;
 pub use self::review::{Review, review};
 pub use self::slot::{Admission, SCHEDULED_LABEL, admission, base_name, first_backup, is_scheduled, slot};

@@ -60,7 +60,6 @@ pub enum EventReason {
     SingletonRequeued,
     SnapshotDropped,
     SnapshotStaged,
-    StaleLocksRestored,
     StartingEmpty,
     StateMachineDiverged,
     StorageNotShrunk,

@@ -151,7 +151,7 @@ async fn recovers(world: &World, pair: &Subject) -> Result<()> {
         Ok(())
     })
     .await?;
-    let said = world.plugin(kubectl, &["recover", "pair", "--yes"]).await?;
+    let said = world.plugin(kubectl, &["recover", "pair", "--keep-all-keys", "--yes"]).await?;
     ensure!(said.contains("the data of pair-arbiter-0"), "{said}");
     spread(pair, ["pair-0", "pair-1", ARBITER]).await?;
     ensure!(contents(kubectl, "pair-1", &[]).await?.keys == before.keys, "the keys differ");

@@ -57,6 +57,7 @@ pub(crate) async fn run(world: &World, kubectl: &Kubectl) -> Result<Outcome> {
         "learners": 1, "template": template(), "backup": {"to": store::target(&other, "store-keys")},
         // With these the operator also needs the HTTP port and a watch on the peer port.
         "sidecar": {"gatesReadiness": false}, "leaderService": {"key": "primary"},
+        "onRestore": {"keepAllKeys": true},
     });
     let private = json!({"replicas": 1, "access": null, "template": template()});
     let (orders, ..) = tokio::try_join!(

@@ -133,11 +133,12 @@ async fn drill(world: &World, db: &Subject) -> Result<()> {
     ensure!(key.contains(".site-") && warning.is_empty(), "{key}: {warning}");
     let production = folder().await?;
 
-    let elsewhere =
-        json!({"leaderService": {}, "jobs": {"env": [{"name": "OUTRIGGER_SITE", "value": "drill"}]}});
-    recreate(kubectl, &spec(kubectl, &home, elsewhere.clone())).await?;
+    let elsewhere = json!({"jobs": {"env": [{"name": "OUTRIGGER_SITE", "value": "drill"}]}});
+    let with_leader = json!({"leaderService": {}, "jobs": elsewhere.get("jobs")});
+    recreate(kubectl, &spec(kubectl, &home, with_leader)).await?;
+    has_condition(db, "Stalled", true, "spec.onRestore is required with spec.leaderService").await?;
+    db.patch(&json!({"onRestore": {"excludeLeasedKeys": true}})).await?;
     let copy = folder().await?;
-    db.was_told("StaleLocksRestored").await?;
     etcdctl(kubectl, POD, &["put", "cfg", "drill"]).await?;
     let (_, warning) = backup(world, kubectl, "b3").await?;
     ensure!(warning.contains("unconfirmed") && warning.contains(&production), "{warning}");

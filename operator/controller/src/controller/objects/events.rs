@@ -11,14 +11,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, Resource, ResourceExt as _};
-use outrigger_resources::backup::stale_lock_risk;
 use outrigger_resources::cluster::plan::{Decision, RecoveryStep, Step};
 use outrigger_resources::cluster::recovery::Stage;
 use outrigger_resources::cluster::status::text;
 use outrigger_resources::crd::backup::BackupSummary;
 use outrigger_resources::crd::conditions::{self, Reason, WaitReason};
 use outrigger_resources::crd::events::EventReason;
-use outrigger_resources::crd::recovery::{RecoveryStage, RecoveryStatus};
 use outrigger_resources::crd::{
     FoundingState, OperationStatus, OperationType, RaftClusterSpec, RaftClusterStatus,
 };
@@ -104,30 +102,6 @@ pub(crate) fn turned(before: &RaftClusterStatus, now: &RaftClusterStatus) -> Vec
     notes.extend(writes_refused(before, now));
     notes.extend(backed_up(before, now));
     notes
-}
-
-/// The warning about stale locks, when a restore or a recovery starts or ends and nobody has chosen which keys it excludes.
-pub(crate) fn risks(
-    spec: &RaftClusterSpec,
-    before: &RaftClusterStatus,
-    now: &RaftClusterStatus,
-) -> Option<Note> {
-    let is_staging = |status: &RaftClusterStatus| status.founding.state == FoundingState::Staging;
-    // With `startEmptyIfNone`, it is not known yet whether there is anything to restore.
-    let is_certain = spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.is_optional());
-    let restores = (is_certain && is_staging(now) && !is_staging(before))
-        || (now.restored.is_some() && before.restored.is_none());
-    let is_new = |recovery: &&RecoveryStatus| {
-        let is_known = before.recovery.as_ref().is_some_and(|before| before.attempt == recovery.attempt);
-        recovery.stage == RecoveryStage::Stopping && !is_known
-    };
-    let choice = match now.recovery.as_ref().filter(is_new) {
-        Some(recovery) => &recovery.on_restore,
-        None if restores => &spec.on_restore,
-        None => return None,
-    };
-    let risk = stale_lock_risk(spec, &choice.clone().unwrap_or_default())?;
-    Some(Note::warning(EventReason::StaleLocksRestored, risk))
 }
 
 /// The warning for an edit of the spec that asks for smaller volumes than there are.
@@ -412,30 +386,6 @@ mod tests {
 
     fn reasons(notes: &[Note]) -> Vec<&str> {
         notes.iter().map(|note| note.reason.as_str()).collect()
-    }
-
-    #[test]
-    fn stale_locks_are_reported_once_for_a_restore_or_recovery_without_a_choice() {
-        use serde_json::{Value, from_value, json};
-        let warns = |spec: &Value, before: &Value, now: &Value| {
-            let [before, now] = [before, now].map(|status| from_value(status.clone()).unwrap());
-            risks(&from_value(spec.clone()).unwrap(), &before, &now).is_some()
-        };
-        let at = "2026-12-01T00:00:00Z";
-        let recovery = |stage: &str, choice: Value| json!({"recovery": {"attempt": 1, "stage": stage, "lastTransitionTime": at, "clusterID": "a", "pods": 3, "onRestore": choice}});
-        let (risky, none) = (json!({"leaderService": {}}), json!({}));
-        for now in [recovery("Stopping", Value::Null), json!({"restored": {"sha256": "00", "at": at}})] {
-            assert!(
-                warns(&risky, &none, &now) && !warns(&risky, &now, &now) && !warns(&none, &none, &now),
-                "{now}"
-            );
-        }
-        let staging = json!({"founding": {"state": "Staging"}});
-        for now in
-            [recovery("Stopping", json!({"keepAllKeys": true})), recovery("Refused", Value::Null), staging]
-        {
-            assert!(!warns(&risky, &none, &now), "{now}");
-        }
     }
 
     #[test]

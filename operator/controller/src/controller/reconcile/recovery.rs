@@ -94,7 +94,7 @@ impl Executor<'_> {
 
 /// Writes the record.
 async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<(), PassError> {
-    let (client, before) = (&tools.client, live.status.clone().unwrap_or_default());
+    let (client, mut next) = (&tools.client, live.status.clone().unwrap_or_default());
     let is_request = i64::from(record.attempt) == i64::from(recovery::next_attempt(&live));
     let starts = is_request && record.stage == Stage::Stopping;
     let verified = record.backup.clone().filter(|_| is_request);
@@ -105,13 +105,11 @@ async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<(
         notes.push(events::recovery_verified(&result));
         record.message = result;
     }
-    let mut next = before.clone();
     if let Some(founding) = record.register() {
         next.founding = register::to_status(&founding);
         next.cluster_id.clone_from(&next.founding.cluster_id);
     }
     next.recovery = Some(recovery::to_status(record, Time(Timestamp::now())));
-    notes.extend(events::risks(&live.spec, &before, &next));
     status::write(client, live.clone(), next).await?;
     tools.teller.tell(&live, notes).await;
     if let Some(backup) = verified {

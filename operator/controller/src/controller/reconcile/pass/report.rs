@@ -105,7 +105,6 @@ pub(super) async fn write(
 pub(super) async fn emit_events(tools: &Tools, live: &RaftCluster, before: &RaftClusterStatus) {
     let Some(now) = &live.status else { return };
     let mut notes = events::turned(before, now);
-    notes.extend(events::risks(&live.spec, before, now));
     notes.extend(events::kept_size(&live.spec, before, now));
     if now.restored.is_some() && before.restored.is_none() {
         notes.extend(client_ca::warning_after_restore(&tools.client, live).await);
