@@ -7,7 +7,8 @@ mod server;
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_resources::cluster::build::JOB_LABEL;
+use outrigger_resources::backup::velero::RESTORE_LABEL;
+use outrigger_resources::cluster::build::{DATA_VOLUME, JOB_LABEL};
 use outrigger_resources::crd::backup::{BackupPhase, RaftBackupStatus};
 use outrigger_resources::crd::{Phase, RaftClusterStatus};
 use outrigger_tests::wait;
@@ -97,12 +98,15 @@ impl<'a> Drill<'a> {
         let shop = &self.orders.kubectl;
         self.plugin("backup").await?;
         let (before, backups) = (self.observe().await?, self.backups().await?);
+        self.excluded().await?;
         self.velero.complete(&self.documented("velero", "backup").await?).await?;
         self.delete_namespace().await?;
         self.velero.complete(&self.documented("velero", "restore").await?).await?;
         self.ensure_no_jobs().await?;
 
         self.orders.told("QuorumLost").await?;
+        let restored = shop.run(&["get", "pvc", "-l", RESTORE_LABEL, "-o", "name"]).await?;
+        ensure!(restored.is_empty(), "Velero has restored {restored}");
         let status = self.orders.status().await?;
         ensure!(condition(&status, "Available").is_some_and(|(holds, _)| !holds), "{status:?}");
         ensure!(
@@ -146,11 +150,13 @@ impl<'a> Drill<'a> {
             shop.run(&[&["patch", "pv", "-p", &patch], &volumes[..]].concat()).await
         };
         reclaim("Retain").await?;
+        self.excluded().await?;
         self.velero.complete(&self.documented("velero", "backup").await?.replace("shop-1", "shop-2")).await?;
         etcdctl(shop, PODS[0], &["put", "after-all-backups", "1"]).await?;
         let before = self.observe().await?;
         self.delete_namespace().await?;
-        shop.run(&[&["delete", "pv"], &volumes[..]].concat()).await?;
+        let unbind = r#"{"spec": {"claimRef": {"uid": null, "resourceVersion": null}}}"#;
+        shop.run(&[&["patch", "pv", "-p", unbind], &volumes[..]].concat()).await?;
         let restore = "restore create --from-backup shop-2 --wait";
         self.velero.complete(restore).await?;
         let after = self.ensure_restored(&before).await?;
@@ -171,6 +177,23 @@ impl<'a> Drill<'a> {
         ensure!(self.files().await? == before.files, "the backup files have changed");
         seen("RaftBackups that are restored without their status do not run again");
         reclaim("Delete").await.map(drop)
+    }
+
+    /// Waits until every member's PVC and pod keep Velero from copying the volume.
+    async fn excluded(&self) -> Result<()> {
+        let shop = &self.orders.kubectl;
+        wait::until_ok("the exclusion of the volumes", CHANGE, async || {
+            let copied =
+                shop.run(&["get", "pvc", "-l", "velero.io/exclude-from-backup!=true", "-o", "name"]).await?;
+            ensure!(copied.is_empty(), "Velero would copy {copied}");
+            for pod in PODS {
+                let path = r"jsonpath={.metadata.annotations.backup\.velero\.io/backup-volumes-excludes}";
+                let excluded = shop.run(&["get", "pod", pod, "-o", path]).await?;
+                ensure!(excluded.trim() == DATA_VOLUME, "{pod} excludes {excluded:?}");
+            }
+            anyhow::Ok(())
+        })
+        .await
     }
 
     async fn observe(&self) -> Result<Before> {

@@ -15,7 +15,7 @@ use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::archive::BASE_LABEL;
-use outrigger_resources::backup::{Admission, admission, is_scheduled, slot};
+use outrigger_resources::backup::{Admission, admission, is_scheduled, slot, velero};
 use outrigger_resources::cluster::build::JOB_LABEL;
 use outrigger_resources::cluster::build::job::{add_site, addresses, recipients};
 use outrigger_resources::cluster::ids::PodId;
@@ -43,8 +43,6 @@ use crate::controller::objects::watched::{Seen, api};
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// The wait for a write that is already under way.
 const SOON: Duration = Duration::from_secs(1);
-/// Velero puts this label on every object that it restores.
-const VELERO_RESTORE_LABEL: &str = "velero.io/restore-name";
 const RESTORED_BY_VELERO: &str = "not run, because Velero restored this object; the file of the original is unaffected: \
                                   restore with --status-include-resources raftbackups to keep the file's name";
 const OLD_IMAGE: &str = "spec.backup.keep.pruneReplacedClusters had no effect on this backup: set spec.sidecar.image to a version that supports it";
@@ -202,7 +200,7 @@ fn prunes_replaced(cluster: &RaftCluster) -> bool {
 /// Whether a backup without a Job can begin.
 fn next(tools: &Tools, live: &RaftBackup, cluster: Option<RaftCluster>) -> Next {
     // It would store today's data under the name of an old backup. If Velero restores the status, that replaces this failure.
-    if live.labels().contains_key(VELERO_RESTORE_LABEL) {
+    if live.labels().contains_key(velero::RESTORE_LABEL) {
         return Next::Fail(RESTORED_BY_VELERO.to_owned());
     }
     let namespace = live.namespace().unwrap_or_default();

@@ -9,4 +9,5 @@ pub(crate) mod rollout_slots;
 pub(crate) mod sidecar_readiness;
 mod tools;
 pub(crate) mod update;
+mod velero;
 pub(crate) mod volumes;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::backup::velero;
 use crate::cluster::ids::{ClusterName, Pool};
 use crate::cluster::validate::Wanted;
 use crate::crd::AccessScope;
@@ -42,8 +43,6 @@ const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "outrigger-ope
 pub(crate) const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 /// The chart's label on the operator's pods.
 pub const OPERATOR_LABEL: (&str, &str) = ("app.kubernetes.io/name", "outrigger-operator");
-/// Velero would restore an unfinished Job without its owner, and the Job would run again.
-const SKIP_VELERO: (&str, &str) = ("velero.io/exclude-from-backup", "true");
 
 /// The selector of a cluster's pods, claims and children.
 #[must_use]
@@ -107,8 +106,14 @@ pub(super) fn of_claims(name: &ClusterName, default_access: AccessScope) -> BTre
 }
 
 /// The labels of Jobs and their pods. Never the label that selects a cluster's members.
+///
+/// Velero would restore an unfinished Job without its owner, and the Job would run again.
 pub(super) fn of_jobs(name: &ClusterName) -> BTreeMap<String, String> {
-    let labels =
-        [(JOB_LABEL, name.0.as_str()), ("app.kubernetes.io/name", "outrigger"), MANAGED_BY, SKIP_VELERO];
+    let labels = [
+        (JOB_LABEL, name.0.as_str()),
+        ("app.kubernetes.io/name", "outrigger"),
+        MANAGED_BY,
+        velero::EXCLUDE_LABEL,
+    ];
     labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use futures::future::join_all;
 use outrigger_resources::admin_client::AdminClients;
 use outrigger_resources::cluster::facts::{Facts, PoolFacts, Volumes};
-use outrigger_resources::cluster::ids::{ClusterId, PerPool};
+use outrigger_resources::cluster::ids::{ClusterId, PerPool, Pool};
 use outrigger_resources::cluster::recovery::Recovery;
 use outrigger_resources::members::{self, LostNodes, Unwell};
 
@@ -16,6 +16,7 @@ use crate::controller::objects::errors::PassError;
 use crate::controller::observed::observe::Objects;
 use crate::controller::observed::{availability, nodes, storage};
 use crate::controller::reconcile::recovery;
+use crate::controller::reconcile::velero::{self, Velero};
 
 /// What is remembered of one pool, such as how long its pods have been unhealthy.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ pub(super) struct Trackers {
     pub(super) incomplete_since: Option<Instant>,
     /// No pod is wanted, and none of its objects is left, so they need not be read.
     pub(super) is_unused: bool,
+    /// Only the main pool has one.
+    velero: velero::Record,
 }
 
 /// `acts`: whether anything may be changed.
@@ -39,6 +42,8 @@ pub(super) async fn gather(
     let Request { tools, live, wanted, now, .. } = request;
     let mut facts = of_cluster(request)?;
     objects.pools().for_each(|(pool, observed)| observed.add_facts(pool, &mut facts, now.0));
+    let velero = Velero { client: &tools.client, live, wanted };
+    facts.volume_clusters.extend(velero.reconcile(objects, &mut memory.pools[Pool::Main].velero).await?);
     // All are asked at once, because a member's position is compared with the leader's.
     let answers =
         join_all(objects.iter().map(|observed| observed.ask(&wanted.name, clients, &facts.rollout))).await;
