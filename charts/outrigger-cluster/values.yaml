@@ -68,6 +68,8 @@ restore:
   allowPartial: false
   # A restore stalls if the release's own folder has newer data than the source. To give that up, list its cluster IDs here.
   discardClusterIDs: []
+  # Required if users or roles have changed since the restored point: Latest keeps today's, and Restored goes back to those of the point.
+  users: ""
 
 metrics:
   # Needs the Prometheus Operator. Leave it off if the operator's chart has a PodMonitor, which covers all clusters.

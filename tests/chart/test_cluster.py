@@ -141,6 +141,11 @@ def test_newer_data_is_given_up_by_its_cluster_id() -> None:
     assert found["bootstrap"]["restoreFrom"]["discardClusterIDs"] == ["0123456789012345"]
 
 
+def test_a_restore_takes_a_choice_of_users() -> None:
+    found = spec({"restore": {"mode": "Latest", "toRevision": 7, "users": "Latest"}, "backup": {"to": {"s3": S3}}})
+    assert found["bootstrap"]["restoreFrom"]["users"] == "Latest"
+
+
 def test_metrics_get_the_labels_of_the_operators_pod_monitor() -> None:
     values = {"metrics": {"podMonitor": {"enabled": True}}}
     [voters] = [found for found in template(OPERATOR, values) if found["metadata"]["name"].endswith("-voters")]

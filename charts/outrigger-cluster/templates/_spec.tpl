@@ -42,6 +42,9 @@ bootstrap:
     {{- with .Values.restore.discardClusterIDs }}
     discardClusterIDs: {{ toJson . }}
     {{- end }}
+    {{- with .Values.restore.users }}
+    users: {{ . }}
+    {{- end }}
 {{- end }}
 {{- with include "outrigger-cluster.podTemplate" . | fromJson }}
 template: {{ toJson . }}

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use outrigger_resources::backup::ExclusionArgs;
+use outrigger_resources::crd::restore::RestoreUsers;
 
 pub(super) use super::shared_args::Place;
 use super::shared_args::name;
@@ -252,6 +253,9 @@ pub(super) struct Recover {
     /// If the archive does not reach that point, use the last reachable one.
     #[arg(long, requires = "point")]
     pub(super) allow_partial: bool,
+    /// Which users, roles and passwords the new cluster has. Required if they have changed since the backup or the point.
+    #[arg(long, value_name = "WHICH")]
+    pub(super) users: Option<RestoreUsers>,
     /// Pods whose volumes are permanently gone, although their PVCs exist.
     #[arg(long, value_name = "POD,...", value_delimiter = ',')]
     pub(super) lost: Vec<String>,
@@ -265,7 +269,7 @@ pub(super) struct Recover {
     #[arg(long, conflicts_with = "cancel")]
     pub(super) dry_run: bool,
     /// Stop the recovery in progress, or undo one whose status was lost, and start the old cluster again.
-    #[arg(long, conflicts_with_all = ["from_backup", "point", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
+    #[arg(long, conflicts_with_all = ["from_backup", "point", "users", "lost", "exclude_leased_keys", "exclude_prefix", "keep_all_keys"])]
     pub(super) cancel: bool,
 }
 

@@ -18,7 +18,7 @@ use outrigger_resources::cluster::ids::ClusterName;
 use outrigger_resources::cluster::recovery;
 use outrigger_resources::crd::archive::RestorePoint;
 use outrigger_resources::crd::recovery::{RECOVER_ANNOTATION, RecoveryRequest, RecoveryStage, file_key};
-use outrigger_resources::crd::restore::OnRestore;
+use outrigger_resources::crd::restore::{OnRestore, RestoreUsers};
 use outrigger_resources::crd::{RaftCluster, conditions};
 use outrigger_resources::output;
 
@@ -62,6 +62,7 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     }
     let choice = how.exclusions.checked_choice(&cluster.spec, recovery::standing_choice(&cluster));
     let (mut request, proposal) = propose(reader, &cluster, &how).await?;
+    request.users = users(&cluster, &how, &request)?;
     say(&proposal.losses.join("\n"));
     if proposal.cancels {
         say("All pods stop and start again, including the application.");
@@ -83,7 +84,7 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
         ));
     }
     if how.dry_run {
-        return dry_run::run(reader, request.source().filter(|_| !request.cancel)).await;
+        return dry_run::run(reader, request.source().filter(|_| !request.cancel), request.users).await;
     }
     if !how.yes {
         confirm(reader.name).await?;
@@ -91,6 +92,19 @@ pub(super) async fn recover(reader: &ClusterReader<'_>, how: &Recover) -> Result
     submit(reader, &request).await?;
     say("Requested. The recovery continues if you interrupt this command.");
     follow::follow(reader, request.attempt, request.cancel).await
+}
+
+/// The choice of users. A recovery that is restarted with the same source keeps its own.
+fn users(
+    cluster: &RaftCluster,
+    how: &Recover,
+    request: &RecoveryRequest,
+) -> Result<Option<RestoreUsers>, Refusal> {
+    let source = request.source();
+    if source.is_none() && how.users.is_some() {
+        return Err(Refusal::UsersWithoutSource);
+    }
+    Ok(how.users.or_else(|| recovery::active(cluster).filter(|active| active.backup == source)?.users))
 }
 
 /// What the recovery does beside choosing the data.
@@ -110,21 +124,25 @@ fn consequences(choice: &OnRestore, lost: &BTreeSet<String>) -> String {
 
 /// The attempt that this command line has already requested, if it has.
 fn earlier_run(cluster: &RaftCluster, how: &Recover) -> Result<Option<i32>, Refusal> {
-    let covers = |backup: Option<&String>, lost: &[String], choice: Option<&OnRestore>| {
-        (how.from_backup.is_none() || how.from_backup.as_ref() == backup)
+    let covers = |backup: Option<&String>,
+                  lost: &[String],
+                  choice: Option<&OnRestore>,
+                  users: Option<RestoreUsers>| {
+        (how.users.is_none() || how.users == users)
+            && (how.from_backup.is_none() || how.from_backup.as_ref() == backup)
             && how.lost.iter().all(|pod| lost.contains(pod))
             && how.exclusions.choice(choice).exclusions()
                 == choice.map(OnRestore::exclusions).unwrap_or_default()
     };
     if let Some(pending) = recovery::pending(cluster) {
         let choice = pending.on_restore.as_ref().or(recovery::standing_choice(cluster));
-        let is_same = covers(pending.source().as_ref(), &pending.lost, choice);
+        let is_same = covers(pending.source().as_ref(), &pending.lost, choice, pending.users);
         return if is_same { Ok(Some(pending.attempt)) } else { Err(Refusal::Concurrent) };
     }
     let stored = recovery::stored(cluster);
-    let Some(stored) =
-        stored.filter(|stored| covers(stored.backup.as_ref(), &stored.lost, stored.on_restore.as_ref()))
-    else {
+    let Some(stored) = stored.filter(|stored| {
+        covers(stored.backup.as_ref(), &stored.lost, stored.on_restore.as_ref(), stored.users)
+    }) else {
         return Ok(None);
     };
     // A blocked recovery advises `--lost` for its bootstrap member, also if that pod was given up before it came back.
@@ -270,7 +288,13 @@ mod tests {
         assert_eq!(earlier_run(&cluster("Complete", &unreported), &same), Ok(Some(4)));
         assert_eq!(earlier_run(&cluster("Complete", &json!({})), &same), Ok(None));
         let exclusions = ExclusionArgs { exclude_leased_keys: true, ..ExclusionArgs::default() };
-        for other in [how("weekly", "orders-0"), how("nightly", "orders-1"), Recover { exclusions, ..same }] {
+        let with_users = Recover { users: Some(RestoreUsers::Latest), ..same.clone() };
+        for other in [
+            with_users,
+            how("weekly", "orders-0"),
+            how("nightly", "orders-1"),
+            Recover { exclusions, ..same },
+        ] {
             assert_eq!(earlier_run(&cluster("Checking", &unreported), &other), Ok(None));
         }
     }

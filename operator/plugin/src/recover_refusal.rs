@@ -56,6 +56,11 @@ pub enum Refusal {
     /// The keys to exclude are invalid, or nobody has chosen them.
     #[error("{0}")]
     Exclusions(String),
+    /// `--users` without a backup or a point.
+    #[error(
+        "--users needs a backup or a point, because a member's volume has only its own users: leave it out"
+    )]
+    UsersWithoutSource,
     /// The backup cannot be used.
     #[error(
         "--from-backup {name}: {problem}; `kubectl get rbk -o wide` lists the backups and the keys of their files"

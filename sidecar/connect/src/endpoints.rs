@@ -263,6 +263,16 @@ impl Endpoints {
         address: &str,
         within: Option<Duration>,
     ) -> Result<Asked<AdminClient<Channel>>, ConnectError> {
+        let Asked { client, within, endpoint } = self.member_channel(address, within).await?;
+        Ok(Asked { client: AdminClient::new(client), within, endpoint })
+    }
+
+    /// As [`Self::member`], for any service of that port.
+    pub async fn member_channel(
+        &self,
+        address: &str,
+        within: Option<Duration>,
+    ) -> Result<Asked<Channel>, ConnectError> {
         let channel = match &self.tls {
             Some(source) => self.connect_named(address, source).await?,
             None => self
@@ -271,7 +281,7 @@ impl Endpoints {
                 .map_err(|problem| ConnectError::Silent { endpoint: address.to_owned(), problem })?,
         };
         let within = Within(within.unwrap_or(self.timeout));
-        Ok(Asked { client: AdminClient::new(channel), within, endpoint: address.to_owned() })
+        Ok(Asked { client: channel, within, endpoint: address.to_owned() })
     }
 
     async fn connect_port(&self, address: &str) -> Result<Channel, ConnectError> {

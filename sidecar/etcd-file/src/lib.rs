@@ -33,7 +33,9 @@ use ring::digest;
 pub use errors::{FileError, HandOutError};
 pub use exclusions::Exclusions;
 pub use needs::Needs;
-pub use read::{Found, Verified, empty_state, read, read_just_saved, read_within, restore, restore_in};
+pub use read::{
+    Found, Verified, empty_state, read, read_auth, read_just_saved, read_within, restore, restore_in,
+};
 pub use write::{Origin, SnapshotFile, hand_out, hand_out_base, save, save_as_of};
 
 /// The name that `--log-level` directives use for this module.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use outrigger_core::auth::Auth;
 use outrigger_core::mvcc::{Import, ImportCheck};
 use outrigger_core::snapshot::SavedState;
 use outrigger_core::values::ValueStore;
@@ -92,6 +93,15 @@ pub fn read_within(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
 /// As [`read_within`].
 pub fn read_just_saved(path: &Path, quota_bytes: u64) -> Result<Found, FileError> {
     restorable(Unverified::just_saved(path)?, quota_bytes)
+}
+
+/// The users and roles of a file. A compressed file is decompressed next to itself.
+///
+/// # Errors
+/// [`FileError`].
+pub fn read_auth(path: &Path) -> Result<Auth, FileError> {
+    let file = Unverified::open(path, u64::MAX, directory_of(path))?;
+    Ok(file.verify(|opened| super::auth::read(&opened.buckets()?))?.1)
 }
 
 fn restorable(file: Unverified<'_>, quota_bytes: u64) -> Result<Found, FileError> {

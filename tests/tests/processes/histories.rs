@@ -21,7 +21,7 @@ use crate::archive::{FETCH, put, restores, start};
 const READERS: [&str; 3] = [FETCH, "backup extract --prefix=", "backup verify"];
 
 /// A cluster that starts with the file that was fetched last, and backs up to the same folder.
-async fn restored(folder: &Path, name: &str) -> Result<(Cluster, Backups)> {
+pub(crate) async fn restored(folder: &Path, name: &str) -> Result<(Cluster, Backups)> {
     let mut cluster = Cluster::prepare(&binaries::outrigger()?, &folder.join(name), 1).await?;
     cluster.extra_flags =
         vec!["--found".to_owned(), format!("--restore-from={}", folder.join("out.db").display())];

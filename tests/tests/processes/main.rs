@@ -47,6 +47,7 @@ mod operator_users;
 mod other_hosts;
 mod range_stream;
 mod restore_options;
+mod restore_users;
 mod scale;
 mod scrub;
 mod snapshot;

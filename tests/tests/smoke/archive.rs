@@ -72,7 +72,9 @@ async fn every_revision_restores_what_the_cluster_had() -> Result<()> {
     caught_up(&cluster).await?;
     for (revision, expected) in expected {
         backups
-            .run(&format!("backup fetch --latest=shop/orders --to-revision={revision} replayed.db"))
+            .run(&format!(
+                "backup fetch --latest=shop/orders --to-revision={revision} --users=restored replayed.db"
+            ))
             .await?;
         let found = restored(&folder.path().join("replayed.db"))?;
         ensure!(found == expected, "seed {seed}, revision {revision}: {found:?}, not {expected:?}");

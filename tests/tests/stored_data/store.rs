@@ -100,7 +100,7 @@ async fn backups(folder: &TempDir) -> Result<Backups> {
 async fn restore(backups: &Backups, flags: &str, expected: &Contents) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("backup.db");
-    let fetched = backups.json(&format!("backup fetch {flags} {}", file.display())).await?;
+    let fetched = backups.json(&format!("backup fetch {flags} --users=restored {}", file.display())).await?;
     ensure!(fetched.get("revision") == Some(&expected.revision.into()), "{fetched}");
     check_versioned_restore(&folder, expected.clone()).await
 }

@@ -3,6 +3,7 @@
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use outrigger_resources::crd::recovery::DRY_RUN_ANNOTATION;
+use outrigger_resources::crd::restore::RestoreUsers;
 use tokio::time::{Instant, sleep};
 
 use super::follow::{PATIENCE, POLL_INTERVAL};
@@ -12,21 +13,31 @@ use crate::cluster_reader::ClusterReader;
 use crate::errors::PluginError;
 
 /// `source` is `None` for a recovery from a member's volume.
-pub(super) async fn run(reader: &ClusterReader<'_>, source: Option<String>) -> Result<(), PluginError> {
+pub(super) async fn run(
+    reader: &ClusterReader<'_>,
+    source: Option<String>,
+    users: Option<RestoreUsers>,
+) -> Result<(), PluginError> {
     if let Some(name) = source {
         say("Verifying the backup.");
-        let result = verify(reader, &name).await?.map_err(|problem| Refusal::Backup { name, problem })?;
+        let result =
+            verify(reader, &name, users).await?.map_err(|problem| Refusal::Backup { name, problem })?;
         say(&format!("Verified: {result}."));
     }
     say("This was a dry run: no pod was stopped.");
     Ok(())
 }
 
-async fn verify(reader: &ClusterReader<'_>, source: &str) -> Result<Result<String, String>, PluginError> {
+async fn verify(
+    reader: &ClusterReader<'_>,
+    source: &str,
+    users: Option<RestoreUsers>,
+) -> Result<Result<String, String>, PluginError> {
     if reader.cluster().await?.spec.backup.is_none() {
         return Err(PluginError::NoStore { name: reader.name.to_owned() });
     }
-    let (request, started) = (format!("{} {source}", Timestamp::now()), Instant::now());
+    let users = users.map(|users| format!(",{}", users.word())).unwrap_or_default();
+    let (request, started) = (format!("{}{users} {source}", Timestamp::now()), Instant::now());
     while !set_annotation(reader, &reader.cluster().await?, DRY_RUN_ANNOTATION, Some(request.clone())).await?
     {
     }

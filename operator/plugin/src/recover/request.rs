@@ -41,6 +41,7 @@ pub(super) async fn submit(reader: &ClusterReader<'_>, request: &RecoveryRequest
                     if !request.cancel
                         && stored.attempt >= request.attempt
                         && stored.backup == request.source()
+                        && stored.users == request.users
                         && request
                             .on_restore
                             .as_ref()

@@ -6,6 +6,7 @@ use crate::crd::RaftCluster;
 use crate::crd::archive::RestorePoint;
 use crate::crd::backup::{BackupPhase, BackupTarget, RaftBackup};
 use crate::crd::bootstrap::RestoreSource;
+use crate::crd::restore::RestoreUsers;
 
 /// What an uploaded file is called where a staged one is named; the operator takes no other file for it.
 pub const UPLOADED: &str = "the file of `kubectl outrigger upload`";
@@ -45,6 +46,8 @@ pub struct Stored {
     pub point: RestorePoint,
     /// The Secret with the private key, if the source names one.
     pub identity: Option<String>,
+    /// Which users and roles the restore has.
+    pub users: Option<RestoreUsers>,
 }
 
 impl Stored {
@@ -60,7 +63,14 @@ impl Stored {
         command.flags(Flag::TO_REVISION, self.point.revision);
         command.flags(Flag::BEFORE_COMMAND, self.point.before_command);
         command.switch(Flag::ALLOW_PARTIAL, self.point.allow_partial);
+        command.flags(Flag::USERS, self.users.map(RestoreUsers::word));
         command
+    }
+
+    /// The SHA-256 that the staged file must have. Other users make it another file, so only the Job compares the stored one.
+    #[must_use]
+    pub fn staged_sha256(&self) -> Option<&str> {
+        self.sha256.as_deref().filter(|_| self.users != Some(RestoreUsers::Latest))
     }
 }
 
@@ -81,6 +91,8 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
     if of.upload {
         return Ok(Source { name: UPLOADED.to_owned(), stored: None });
     }
+    // A file that was staged with the other users must not count.
+    let users = if of.users == Some(RestoreUsers::Latest) { ", with the latest users" } else { "" };
     if let Some(from) = &of.from {
         let file = match (&from.key, &from.latest) {
             (Some(key), _) => File::Key(key.clone()),
@@ -112,8 +124,9 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
             is_optional,
             point,
             identity: of.identity_secret.clone(),
+            users: of.users,
         };
-        return Ok(Source { name, stored: Some(stored) });
+        return Ok(Source { name: name + users, stored: Some(stored) });
     }
     let wanted = of.backup.as_deref().unwrap_or_default();
     let backup = backup.ok_or_else(|| {
@@ -131,8 +144,9 @@ pub fn source(of: &RestoreSource, backup: Option<&RaftBackup>) -> Result<Source,
                 is_optional: false,
                 point: RestorePoint::default(),
                 identity: of.identity_secret.clone(),
+                users: of.users,
             };
-            Ok(Source { name: format!("the backup {wanted}"), stored: Some(stored) })
+            Ok(Source { name: format!("the backup {wanted}{users}"), stored: Some(stored) })
         }
         (Some(BackupPhase::Failed), _, _) => {
             let why = status.message.unwrap_or_default();
@@ -200,6 +214,18 @@ mod tests {
             let refused = source(&wanted, found.as_ref()).unwrap_err();
             assert!(refused.contains(said), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_backup_with_the_latest_users_is_another_file() {
+        let to = json!({"persistentVolumeClaim": {"claimName": "files"}});
+        let complete = backup(json!({"phase": "Complete", "to": to, "key": "a/b.db", "sha256": "00"}));
+        let [unstated, restored, latest] = [Value::Null, json!("Restored"), json!("Latest")]
+            .map(|users| source(&of(json!({"backup": "last", "users": users})), Some(&complete)).unwrap());
+        assert!(unstated.name == restored.name && restored.name != latest.name);
+        let [restored, latest] = [restored, latest].map(|found| found.stored.unwrap());
+        assert_eq!((restored.staged_sha256(), latest.staged_sha256()), (Some("00"), None));
+        assert_eq!(latest.command(Verb::Stage).arguments, ["--key=a/b.db", "--users=latest"]);
     }
 
     #[test]

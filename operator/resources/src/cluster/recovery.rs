@@ -104,9 +104,13 @@ pub fn variables(cluster: &RaftCluster) -> Vec<(&'static str, String)> {
     variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// The record's form in `status.recovery`.
+/// The record's form in the `status.recovery` of this cluster.
+///
+/// Only the restore Job acts on the choice of users, so the record lacks it. It comes from the request that the record answers.
 #[must_use]
-pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
+pub fn to_status(cluster: &RaftCluster, record: Record, now: Time) -> RecoveryStatus {
+    let request = pending(cluster).filter(|request| i64::from(request.attempt) == i64::from(record.attempt));
+    let users = request.map_or_else(|| stored(cluster)?.users, |request| request.users);
     let Record {
         attempt,
         stage,
@@ -130,6 +134,7 @@ pub fn to_status(record: Record, now: Time) -> RecoveryStatus {
         backup,
         lost: lost.into_iter().collect(),
         on_restore: exclude.as_ref().map(to_choice),
+        users,
         pods: i32::from(pods[Pool::Main]),
         arbiters: register::unless_zero(pods[Pool::Arbiter]),
         founding: permit.map(|permit| register::to_status(&Founding::Permitted(permit))),
@@ -266,11 +271,28 @@ mod tests {
         let live = cluster(&Value::Null, &founding());
         let status = stored(&live).unwrap();
         let now = &status.last_transition_time;
-        assert_eq!(&to_status(read(&live, now).unwrap().record.unwrap(), now.clone()), status);
+        assert_eq!(&to_status(&live, read(&live, now).unwrap().record.unwrap(), now.clone()), status);
         let mut edited = founding();
         edited["retiredClusters"] = json!(["x"]);
         let error = read(&cluster(&Value::Null, &edited), now).unwrap_err();
         assert_eq!(error, RegisterError::Recovery { field: "retiredClusters" });
+    }
+
+    #[test]
+    fn the_choice_of_users_lasts_until_another_request_is_recorded() {
+        let mut recovery = founding();
+        recovery["users"] = json!("Latest");
+        for (requested, attempt, expected) in [
+            (json!("Restored"), 1, json!("Latest")),
+            (json!("Restored"), 2, json!("Restored")),
+            (Value::Null, 2, Value::Null),
+        ] {
+            let live =
+                cluster(&json!({"uid": "u1", "clusterID": OLD, "attempt": 2, "users": requested}), &recovery);
+            let now = Time(k8s_openapi::jiff::Timestamp::UNIX_EPOCH);
+            let record = Record { attempt, ..read(&live, &now).unwrap().record.unwrap() };
+            assert_eq!(json!(to_status(&live, record, now).users), expected);
+        }
     }
 
     #[test]
@@ -288,7 +310,7 @@ mod tests {
                 );
                 let Some(record) = record else { continue };
                 stages.push(record.stage);
-                let written = to_status(record, stored(&live).unwrap().last_transition_time.clone());
+                let written = to_status(&live, record, stored(&live).unwrap().last_transition_time.clone());
                 assert_eq!(json!(written), object["status"]["recovery"], "{commit}");
             }
             stages.dedup();

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{AzureTarget, BackupTarget, ClaimTarget, GcsTarget, S3Target};
 use super::meta_schema::TimeSchema;
+use super::restore::RestoreUsers;
 
 /// What a new cluster begins with. It does nothing once the cluster exists.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,9 @@ impl BootstrapSpec {
 #[x_kube(
     validation = Rule::new("(has(self.backup) ? 1 : 0) + (has(self.from) ? 1 : 0) + (self.upload ? 1 : 0) == 1")
         .message("must have one of backup, from and upload: true")
+        .reason(Reason::FieldValueInvalid),
+    validation = Rule::new("!has(self.users) || !self.upload")
+        .message("an uploaded file has its own users: remove users, and pass --users to `outrigger backup fetch`")
         .reason(Reason::FieldValueInvalid)
 )]
 pub struct RestoreSource {
@@ -62,6 +66,10 @@ pub struct RestoreSource {
     #[serde(default, rename = "discardClusterIDs", skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 16), regex(pattern = "^[0-9a-f]{16}$")))]
     pub discard_cluster_ids: Vec<String>,
+    /// Required if users or roles have changed since the restored point. `Latest` keeps those of the newest data in the store. `Restored` goes back to those of the point, with any password that was revoked since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
+    pub users: Option<RestoreUsers>,
 }
 
 /// A snapshot file, wherever it is stored.

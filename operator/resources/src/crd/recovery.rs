@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::FoundingStatus;
 use super::meta_schema::TimeSchema;
-use super::restore::OnRestore;
+use super::restore::{OnRestore, RestoreUsers};
 
 /// The annotation on a RaftCluster that holds a [`RecoveryRequest`] as JSON.
 pub const RECOVER_ANNOTATION: &str = "outrigger.dev/recover";
 
 /// The annotation that requests a dry run: any unique word, a space, and a value of [`RecoveryStatus::backup`].
+///
+/// The word may end with a comma and a [choice of users](RestoreUsers::word).
 pub const DRY_RUN_ANNOTATION: &str = "outrigger.dev/recover-dry-run";
 
 /// The result of `kubectl outrigger recover --dry-run`.
@@ -50,6 +52,9 @@ pub struct RecoveryRequest {
     /// The keys to exclude. Absent: as in the recovery in progress, or else as in `spec.onRestore`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_restore: Option<OnRestore>,
+    /// Which users and roles a recovery from a backup has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<RestoreUsers>,
     /// Pods whose data may be lost, and that may be force-deleted.
     #[serde(default)]
     pub lost: Vec<String>,
@@ -99,6 +104,10 @@ pub struct RecoveryStatus {
     /// The keys that the new cluster does not get. Absent if nobody has chosen, which keeps all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_restore: Option<OnRestore>,
+    /// Whether the new cluster has the `Latest` users and roles, or the `Restored` ones. Absent if nobody has chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = super::meta_schema::keep_field_description)]
+    pub users: Option<RestoreUsers>,
     /// How many pods have their volumes checked.
     pub pods: i32,
     /// How many arbiters have their volumes checked, in addition to `pods`.

@@ -1,4 +1,4 @@
-//! `spec.onRestore`: which keys restores and recoveries exclude.
+//! `spec.onRestore`: which keys restores and recoveries exclude. Also which users they have.
 #![allow(
     unreachable_pub,
     reason = "KubeSchema repeats each struct inside a function, where `pub` reaches nobody"
@@ -7,7 +7,28 @@
 use kube::KubeSchema;
 use outrigger_plan::facts::Exclusions;
 use outrigger_proto::restore::prefix_problem;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// Which users, roles and passwords a restore has.
+#[derive(JsonSchema, Serialize, Deserialize, clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreUsers {
+    /// Those of the cluster's newest data in the store.
+    Latest,
+    /// Those of the restored point, with any password that was revoked since.
+    Restored,
+}
+
+impl RestoreUsers {
+    /// Its value on a command line.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Latest => "latest",
+            Self::Restored => "restored",
+        }
+    }
+}
 
 /// Which keys restores and recoveries exclude.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]

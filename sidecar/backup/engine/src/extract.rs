@@ -42,7 +42,8 @@ pub fn extract<'a>(
 ) -> Pending<'a, Summary> {
     Box::pin(async move {
         let (store, scratch) = files.scratch_store()?;
-        let wanted = Wanted { point, sha256: None, quota_bytes: None, to: &scratch.path().join("backup.db") };
+        let to = scratch.path().join("backup.db");
+        let wanted = Wanted::unchecked(point, &to);
         let state = select(files, &mut files.find(folder).await?, wanted).await?.state;
         let view = match &state {
             State::Replayed(replayed, _) => replayed.replay.state().view(),

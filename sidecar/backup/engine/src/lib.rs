@@ -30,6 +30,7 @@ mod save;
 mod select;
 mod snapshot_file;
 mod stage;
+mod users;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -48,8 +49,8 @@ pub use files::Files;
 pub use import::{Counts, import};
 pub use log::{ChangeLog, Row};
 pub use options::{
-    ArchiveOptions, ExportOptions, ImportOptions, LogFilter, OpenStore, RestorePoint, SaveOptions, Source,
-    StageFileOptions, StageOptions,
+    ArchiveOptions, ExportOptions, ImportOptions, LogFilter, OpenStore, RestorePoint, RunningCluster,
+    SaveOptions, Source, StageFileOptions, StageOptions, UserOptions, Users,
 };
 pub use pauses::longest_pauses;
 pub use reporter::Reporter;

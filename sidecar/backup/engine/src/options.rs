@@ -8,6 +8,7 @@ use outrigger_backup::archive::Target;
 use outrigger_backup::encryption::Recipients;
 use outrigger_backup::name::Home;
 use outrigger_backup::retention::Keep;
+use outrigger_connect::Endpoints;
 use outrigger_shell::offline::Assumption;
 
 use super::error::RestoreError;
@@ -118,6 +119,39 @@ impl RestorePoint<'_> {
     }
 }
 
+/// Which users and roles a restore has, if they have changed since its point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Users {
+    /// Those of the cluster's newest data in the store.
+    Latest,
+    /// Those of the restored point.
+    Restored,
+}
+
+/// The choice of users and roles, and where the latest ones are.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UserOptions<'a> {
+    /// Without one, a restore fails if they have changed.
+    pub choice: Option<Users>,
+    /// The folder of the cluster ID that the restore replaces; `None` for whichever continues the source.
+    pub replaces: Option<&'a str>,
+    /// The cluster IDs whose data a person has given up.
+    pub discarded: &'a [String],
+    /// The replaced cluster, if it still serves.
+    pub running: Option<RunningCluster<'a>>,
+}
+
+/// A cluster with a quorum.
+#[derive(Clone, Copy, Debug)]
+pub struct RunningCluster<'a> {
+    /// How to connect.
+    pub endpoints: &'a Endpoints,
+    /// The admin ports of the members.
+    pub members: &'a [String],
+    /// How long to retry while no member responds.
+    pub connect_retry: Duration,
+}
+
 /// What is staged, and at which member.
 #[derive(Clone, Copy, Debug)]
 pub struct StageOptions<'a> {
@@ -133,8 +167,8 @@ pub struct StageOptions<'a> {
     pub allow_none: bool,
     /// The folder of this cluster's own backups. It must have nothing newer than the source, and with `allow_none` be empty too.
     pub own_folder: Option<&'a str>,
-    /// The cluster IDs in that folder whose data a person has given up.
-    pub discarded: &'a [String],
+    /// Which users and roles the file has. Its discarded cluster IDs apply to `own_folder` too.
+    pub users: UserOptions<'a>,
     /// The admin port of the member.
     pub member: &'a str,
     /// The member's ID.

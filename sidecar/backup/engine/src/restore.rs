@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use outrigger_backup::archive::Point;
 use outrigger_backup::encryption::MAGIC;
+use outrigger_backup::name::cluster_folder;
 use outrigger_core::snapshot::SavedState;
 use outrigger_etcd_file::{self as etcd_file, Found, Origin};
 use outrigger_settings::job::Saved;
@@ -15,8 +16,9 @@ use ring::digest::Digest;
 use super::draft::Draft;
 use super::error::RestoreError;
 use super::files::{Files, file_error, sha256, unusable};
-use super::options::RestorePoint;
+use super::options::{RestorePoint, UserOptions};
 use super::replay::Replayed;
+use super::users::Provenance;
 use super::{hex, record, rfc3339};
 
 /// What the file must satisfy, and where it goes once it does.
@@ -28,6 +30,8 @@ pub struct Wanted<'a> {
     pub sha256: Option<&'a str>,
     /// The storage quota that the file must fit.
     pub quota_bytes: Option<u64>,
+    /// Which users and roles it has.
+    pub users: UserOptions<'a>,
     /// The local file.
     pub to: &'a Path,
 }
@@ -72,14 +76,19 @@ pub(super) struct Downloaded {
     pub(super) restored: Restored,
 }
 
-impl Wanted<'_> {
+impl<'a> Wanted<'a> {
+    /// For a state that is only read, and that no cluster starts from.
+    pub(super) fn unchecked(point: RestorePoint<'a>, to: &'a Path) -> Self {
+        Self { point, sha256: None, quota_bytes: None, users: UserOptions::default(), to }
+    }
+
     pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, RestoreError> {
         if !self.point.is_end() {
             return Err(RestoreError::Usage(
                 "--to-time, --to-revision and --before-command replay an archive: use --latest instead of --key".to_owned(),
             ));
         }
-        self.finish(self.download(files, key).await?)
+        self.finish(files, self.download(files, key).await?, Provenance::Point(cluster_folder(key))).await
     }
 
     pub(super) async fn download(self, files: &Files, key: &str) -> Result<Downloaded, RestoreError> {
@@ -128,16 +137,37 @@ impl Wanted<'_> {
             etcd_file::save_as_of(&SavedState { view, metadata: header.metadata() }, origin, taken, file)
         })?;
         drop(replayed);
+        self.read_back(draft, sha256, key)
+    }
+
+    /// Decodes a file that this process has written. The caller drops the state first, because both may not fit in memory.
+    pub(super) fn read_back(
+        self,
+        draft: Draft,
+        sha256: Digest,
+        key: String,
+    ) -> Result<Downloaded, RestoreError> {
         let found = etcd_file::read_just_saved(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
         let found = found.map_err(|problem| problem.of(&key))?;
         Ok(Downloaded { draft, restored: Restored { key, found, sha256, choice: None } })
     }
 
-    pub(super) fn finish(self, Downloaded { draft, restored }: Downloaded) -> Result<Restored, RestoreError> {
-        let found = hex(&restored.sha256);
+    /// The expected checksum is that of the stored file, so it is compared before the users are replaced.
+    pub(super) async fn finish(
+        self,
+        files: &Files,
+        file: Downloaded,
+        provenance: Provenance<'_>,
+    ) -> Result<Restored, RestoreError> {
+        let found = hex(&file.restored.sha256);
         if let Some(expected) = self.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
-            return Err(RestoreError::OtherFile { key: restored.key, found, expected: expected.to_owned() });
+            return Err(RestoreError::OtherFile {
+                key: file.restored.key,
+                found,
+                expected: expected.to_owned(),
+            });
         }
+        let Downloaded { draft, restored } = self.settle_users(files, file, provenance).await?;
         let total = draft.written();
         draft.finish(total).map(|_| restored)
     }

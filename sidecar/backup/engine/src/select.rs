@@ -6,6 +6,7 @@ use outrigger_backup::StoreError;
 use outrigger_backup::archive::{Chain, Located, Point, Sightings, Target};
 use outrigger_backup::catalog::Catalog;
 use outrigger_backup::history::{Backup, History};
+use outrigger_backup::name::{cluster_folder, split_cluster_folder};
 use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, check_not_replaced, plan};
 use outrigger_backup::record::Position;
 use outrigger_text::error_chain;
@@ -15,6 +16,7 @@ use super::files::{Files, is_unusable, unusable};
 use super::options::RestorePoint;
 use super::replay::{Replayed, sightings};
 use super::restore::{Downloaded, Restored, Wanted};
+use super::users::Provenance;
 
 /// The data that a plan leads to.
 pub(super) struct Selected {
@@ -41,9 +43,18 @@ impl State {
 }
 
 /// A state, and why it is not the target, if it is not.
-struct Reached {
-    state: State,
+pub(super) struct Reached {
+    pub(super) state: State,
     shortfall: Option<Shortfall>,
+}
+
+impl Reached {
+    pub(super) fn certain_shortfall(&self) -> Option<&str> {
+        match &self.shortfall {
+            Some(Shortfall::Certain(why)) => Some(why),
+            Some(Shortfall::Possible(_)) | None => None,
+        }
+    }
 }
 
 enum Shortfall {
@@ -71,16 +82,23 @@ impl Wanted<'_> {
     /// The wanted point in a folder, or else its newest state.
     pub(super) async fn latest(self, files: &Files, mut catalog: Catalog) -> Result<Restored, RestoreError> {
         let Selected { state, choice, is_partial } = select(files, &mut catalog, self).await?;
-        let file = match state {
-            State::Backup(backup) => *backup,
+        let (folder, mut file) = match state {
+            State::Backup(backup) => (cluster_folder(&backup.restored.key).to_owned(), *backup),
             State::Replayed(replayed, folder) => {
                 let partial = if is_partial { " (the last reachable point)" } else { "" };
                 let key =
                     format!("the archive in {folder} up to revision {}{partial}", replayed.point.revision);
-                self.export(*replayed, key)?
+                (folder, self.export(*replayed, key)?)
             }
         };
-        Ok(Restored { choice: Some(choice), ..self.finish(file)? })
+        file.restored.choice = Some(choice);
+        let provenance = match split_cluster_folder(&catalog.folder) {
+            _ if !self.point.is_end() => Provenance::Point(&folder),
+            // Another cluster ID may have replaced it, which this listing does not show.
+            Some(_) if folder == catalog.folder => Provenance::End(&folder),
+            Some(_) | None => Provenance::Latest,
+        };
+        self.finish(files, file, provenance).await
     }
 }
 
@@ -96,15 +114,7 @@ pub(super) async fn select(
     if let Some((home, id)) = catalog.folder.rsplit_once('/').filter(|_| wanted.point.requires_current) {
         check_not_replaced(&files.catalog(home).await?, id).map_err(|why| refused(&catalog.folder, &why))?;
     }
-    let mut relistings = 0;
-    let (Reached { state, shortfall }, mut choice) = loop {
-        let attempt = Selector { files, wanted, inspected: None }.follow_plan(catalog).await;
-        let is_whole =
-            attempt.as_ref().is_ok_and(|(it, _)| !matches!(it.shortfall, Some(Shortfall::Certain(_))));
-        if is_whole || !files.relist(catalog, &mut relistings).await {
-            break attempt?;
-        }
-    };
+    let (Reached { state, shortfall }, mut choice) = reach(files, catalog, wanted).await?;
     files.reporter.note(&choice);
     let (problem, is_partial) = match shortfall {
         None => return Ok(Selected { state, choice, is_partial: false }),
@@ -121,6 +131,22 @@ pub(super) async fn select(
     files.reporter.warn(&problem);
     choice += &format!(", but {problem}");
     Ok(Selected { state, choice, is_partial })
+}
+
+/// Gets as near to the wanted point as the files allow. Also returns the plan's reason.
+pub(super) async fn reach(
+    files: &Files,
+    catalog: &mut Catalog,
+    wanted: Wanted<'_>,
+) -> Result<(Reached, String), RestoreError> {
+    let mut relistings = 0;
+    loop {
+        let attempt = Selector { files, wanted, inspected: None }.follow_plan(catalog).await;
+        let is_whole = attempt.as_ref().is_ok_and(|(it, _)| it.certain_shortfall().is_none());
+        if is_whole || !files.relist(catalog, &mut relistings).await {
+            return attempt;
+        }
+    }
 }
 
 pub(super) fn refused(folder: &str, refusal: &Refusal) -> RestoreError {

@@ -42,8 +42,13 @@ async fn work(
     args: StageOptions<'_>,
 ) -> Result<Option<Saved>, RestoreError> {
     let file = work_file(args.work_dir, "db")?;
-    let wanted =
-        Wanted { point: args.point, sha256: args.sha256, quota_bytes: args.quota_bytes, to: &file.0 };
+    let wanted = Wanted {
+        point: args.point,
+        sha256: args.sha256,
+        quota_bytes: args.quota_bytes,
+        users: args.users,
+        to: &file.0,
+    };
     let mut own = args.own_folder.map(|folder| folder.trim_matches('/'));
     let restored = match args.from {
         Source::Key(key) => wanted.file(files, key).await?,
@@ -61,7 +66,7 @@ async fn work(
         }
     };
     if let Some(own) = own {
-        ensure_nothing_newer(files, own, args.discarded, &restored).await?;
+        ensure_nothing_newer(files, own, args.users.discarded, &restored).await?;
     }
     let mut source = args.source.unwrap_or(&restored.key).to_owned();
     while source.len() > MAX_SOURCE_BYTES {

@@ -120,7 +120,7 @@ async fn check(files: &Files, catalog: &mut Catalog) -> Result<Verified, Restore
 async fn restore_backup(files: &Files, key: &str) -> Result<Option<Position>, RestoreError> {
     let scratch = files.scratch()?;
     let to = &scratch.path().join("verified.db");
-    let wanted = Wanted { point: RestorePoint::default(), sha256: None, quota_bytes: None, to };
+    let wanted = Wanted::unchecked(RestorePoint::default(), to);
     match files.retrying(async || wanted.download(files, key).await).await.map(|file| file.restored.point()) {
         Ok(point) => Ok(Some(Position { index: point.index, revision: point.revision })),
         Err(error) if lacks_key(&error) && Checksum::of(key).is_some() => Ok(None),

@@ -105,8 +105,7 @@ impl History {
 
     /// The folder of its cluster's name. `None` if someone has copied backups into a folder of another form.
     pub(crate) fn home(&self) -> Option<&str> {
-        let (home, id) = self.folder.rsplit_once('/')?;
-        (id.len() == 16 && u64::from_str_radix(id, 16).is_ok()).then_some(home)
+        name::split_cluster_folder(&self.folder).map(|(home, _)| home)
     }
 
     /// `None` if no record has one.
@@ -244,6 +243,15 @@ impl History {
     #[must_use]
     pub fn newest_chain(&self) -> Option<&Chain> {
         self.valid_chains().max_by_key(|chain| (chain.end().index, !chain.bases.is_empty()))
+    }
+
+    /// Whether the listing shows that this log entry is the last one that it has stored.
+    #[must_use]
+    pub fn ends_at(&self, index: u64) -> bool {
+        // A backup without a position may have any entry.
+        let backup = self.newest_backup().map(|backup| backup.position.map_or(u64::MAX, |at| at.index));
+        let missing = self.missing.as_ref().map(|(at, _)| at.index);
+        backup.max(missing).max(self.newest_chain().map(|chain| chain.end().index)) == Some(index)
     }
 
     pub(crate) fn add_backup(&mut self, file: Stored) {

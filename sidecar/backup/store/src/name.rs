@@ -139,6 +139,12 @@ pub fn cluster_folder(key: &str) -> &str {
     key.rsplitn(3, '/').last().unwrap_or_default()
 }
 
+/// The folder of a cluster's name and the cluster ID, if this is the folder of a cluster ID.
+#[must_use]
+pub fn split_cluster_folder(folder: &str) -> Option<(&str, &str)> {
+    folder.rsplit_once('/').filter(|(_, id)| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
+}
+
 /// The cluster IDs that a text may mean, as folders spell them. etcdctl prints an ID without leading zeros, or in decimal in its JSON.
 #[must_use]
 pub fn cluster_ids(text: &str) -> Vec<String> {

@@ -259,6 +259,30 @@ pub fn superseding<'a>(own: &'a Catalog, origin: Origin<'_>, discarded: &[String
     others.find(|current| own.line(current).iter().any(|it| it.id() == origin.id || follows(it)))
 }
 
+/// The histories whose ends are the newest stored states of a cluster ID's data: itself, or those that have followed it.
+///
+/// A descendant that has not replaced it may be a drill, or a restore without a take-over. It counts too, unless the cluster ID `is_chosen`
+/// as the one that matters. A person has given up the `discarded` cluster IDs.
+#[must_use]
+pub fn heirs<'a>(
+    catalog: &'a Catalog,
+    cluster: &str,
+    is_chosen: bool,
+    discarded: &[String],
+) -> Vec<&'a History> {
+    let discarded: Vec<String> = discarded.iter().flat_map(|text| cluster_ids(text)).collect();
+    let counts_descendants = !is_chosen || catalog.history(cluster).is_none_or(|it| !catalog.is_current(it));
+    let continues = |it: &&History| it.id() == cluster || (counts_descendants && it.descends_from(cluster));
+    let has_data = |it: &&History| !it.is_empty() && discarded.iter().all(|id| id != it.id());
+    let mut lines =
+        Vec::from_iter(catalog.histories.iter().filter(has_data).map(|it| (it, catalog.line(it))));
+    lines.retain(|(_, line)| line.iter().any(continues));
+    let has = |line: &[&History], history: &History| line.iter().any(|it| it.folder == history.folder);
+    let newest =
+        lines.iter().filter(|(old, own)| lines.iter().all(|(new, line)| !has(line, old) || has(own, new)));
+    newest.map(|(history, _)| *history).collect()
+}
+
 fn check(catalog: &Catalog) -> Result<(), Refusal> {
     let mut homes: Vec<&str> = catalog.histories.iter().filter_map(History::home).collect();
     homes.sort_unstable();

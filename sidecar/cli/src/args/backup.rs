@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
+use outrigger_restore::{UserOptions, Users};
 
 use super::archive::{ArchiveArgs, ExtractArgs, LogArgs, PointArgs, SourceArgs, unix_millis};
 use super::store::{EncryptArgs, IdentityArgs, StoreArgs};
@@ -151,7 +152,12 @@ pub(crate) struct FetchArgs {
     #[command(flatten)]
     pub(crate) point: PointArgs,
     #[command(flatten)]
+    pub(crate) users: UserArgs,
+    #[command(flatten)]
     pub(crate) identity: IdentityArgs,
+    /// The admin ports of the cluster that the restore replaces, if it still serves: fail if the store lacks its users and roles. Needs --tls-dir
+    #[arg(long, value_name = "HOST:PORT,…", env = "OUTRIGGER_RUNNING_MEMBERS", value_delimiter = ',')]
+    pub(crate) running_members: Vec<String>,
     /// The local file
     pub(crate) file: PathBuf,
     /// Expected SHA-256 of the file
@@ -186,6 +192,8 @@ pub(crate) struct StageArgs {
     #[command(flatten)]
     pub(crate) point: PointArgs,
     #[command(flatten)]
+    pub(crate) users: UserArgs,
+    #[command(flatten)]
     pub(crate) identity: IdentityArgs,
     /// The admin port of the member
     #[arg(long, value_name = "HOST:PORT", env = "OUTRIGGER_MEMBER")]
@@ -207,6 +215,35 @@ pub(crate) struct StageArgs {
     pub(crate) quota_bytes: Option<u64>,
     #[command(flatten)]
     pub(crate) report: ReportArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UserArgs {
+    /// Which users, roles and passwords to restore. Required if they have changed since the restored point
+    #[arg(long, value_name = "WHICH")]
+    users: Option<UserChoice>,
+    /// The folder of the cluster ID that the restore replaces, which has the latest users [default: the one that continues the source]
+    #[arg(long, value_name = "PREFIX", env = "OUTRIGGER_REPLACES")]
+    replaces: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum UserChoice {
+    /// Those of the cluster's newest data in the store
+    Latest,
+    /// Those of the restored point, with any password that was revoked since
+    Restored,
+}
+
+impl UserArgs {
+    pub(crate) fn options(&self) -> UserOptions<'_> {
+        let choice = self.users.map(|choice| match choice {
+            UserChoice::Latest => Users::Latest,
+            UserChoice::Restored => Users::Restored,
+        });
+        let replaces = self.replaces.as_deref().map(|folder| folder.trim_matches('/'));
+        UserOptions { choice, replaces, ..UserOptions::default() }
+    }
 }
 
 fn unix_seconds(text: &str) -> Result<i64, String> {

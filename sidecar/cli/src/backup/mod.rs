@@ -26,7 +26,7 @@ pub(super) async fn run(
         BackupVerb::ExtractFiles(args) => extract::extract_files(&args).await,
         BackupVerb::Verify(args) => restore::verify(&args, output).await,
         BackupVerb::List(args) => list::list(&args, output).await,
-        BackupVerb::Fetch(args) => restore::fetch(&args, output).await,
+        BackupVerb::Fetch(args) => restore::fetch(endpoints, &args, output).await,
         BackupVerb::Stage(args) => restore::stage(endpoints, &args, output).await,
     }
 }

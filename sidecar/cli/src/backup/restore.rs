@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use outrigger_restore::{Source, StageOptions, Wanted};
+use outrigger_restore::{RunningCluster, Source, StageOptions, UserOptions, Wanted};
 use outrigger_settings::job::{self, Saved};
 use serde::Serialize;
 
@@ -21,16 +21,26 @@ struct Fetched<'a> {
     saved: Saved,
 }
 
-pub(super) async fn fetch(args: &FetchArgs, output: &mut Output) -> Result<(), CliError> {
+pub(super) async fn fetch(
+    endpoints: &Endpoints,
+    args: &FetchArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
     let report = Report::open(&args.report)?;
     let work = async {
         let (store, prefix) = store::open_with(&args.store, Duration::ZERO)?;
         let beside = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let files = store::files(store, prefix, &args.identity, beside.unwrap_or(Path::new(".")))?;
+        let members = args.running_members.iter().map(|member| connect::address("--running-members", member));
+        let members = members.collect::<Result<Vec<_>, _>>()?;
+        let connect_retry = store::connect_retry(&args.store, Duration::ZERO)?;
+        let running =
+            (!members.is_empty()).then_some(RunningCluster { endpoints, members: &members, connect_retry });
         let wanted = Wanted {
             point: args.point.restore_point(),
             sha256: args.sha256.as_deref(),
             quota_bytes: args.quota_bytes,
+            users: UserOptions { running, ..args.users.options() },
             to: &args.file,
         };
         let folder;
@@ -75,7 +85,7 @@ pub(super) async fn stage(
             quota_bytes: args.quota_bytes,
             allow_none: args.allow_none,
             own_folder: args.own_folder.as_deref(),
-            discarded: &args.discard_cluster_ids,
+            users: UserOptions { discarded: &args.discard_cluster_ids, ..args.users.options() },
             member: &member,
             member_id: args.member_id,
             source: args.source.as_deref(),

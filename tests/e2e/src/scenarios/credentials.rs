@@ -171,7 +171,24 @@ async fn open_backup(world: &World, kubectl: &Kubectl) -> Result<()> {
     cluster.patch(&secured()).await?;
     cluster.told("AuthEnabled").await?;
     succeeds(kubectl, "restored-0", &["put", "a", "rolled back"]).await?;
-    world.plugin(kubectl, &["recover", "restored", "--from-backup", "open", "--yes"]).await?;
+    let recover = async |flags: &[&str]| {
+        world
+            .plugin(kubectl, &[&["recover", "restored", "--from-backup", "open", "--yes"], flags].concat())
+            .await
+    };
+    let is_refused = |result: &Result<String>, text: &str| {
+        result.as_ref().is_err_and(|it| format!("{it:#}").contains(text))
+    };
+    let unstored = recover(&["--users=latest"]).await;
+    ensure!(is_refused(&unstored, "not in the store yet"), "{unstored:?}");
+    world.plugin(kubectl, &["backup", "restored", "--name", "secured", "--wait"]).await?;
+    let unchosen = recover(&[]).await;
+    ensure!(is_refused(&unchosen, "changed after the restored point"), "{unchosen:?}");
+    let latest = recover(&["--users=latest"]).await?;
+    ensure!(latest.contains("has the latest users"), "{latest}");
+    cluster.ready().await?;
+    ensure_kept(kubectl, "restored-0", "a").await?;
+    recover(&["--users=restored"]).await?;
     cluster.ready().await?;
     cluster.was_told("AuthReenabled").await?;
     let selector = "--field-selector=reason=AuthReenabled";

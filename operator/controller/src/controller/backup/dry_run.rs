@@ -4,6 +4,7 @@
 
 use kube::ResourceExt as _;
 use outrigger_resources::crd::recovery::{DRY_RUN_ANNOTATION, DryRunStatus};
+use outrigger_resources::crd::restore::RestoreUsers;
 use outrigger_settings::job::Report;
 
 use super::jobs::JobState;
@@ -32,14 +33,17 @@ pub(super) async fn follow(subject: Subject<'_>, status: &mut Option<DryRunStatu
 /// `None` while the Job runs.
 async fn run(subject: Subject<'_>, request: &str) -> Result<Option<Result<String, String>>, PassError> {
     let Subject { client, settings, live, .. } = subject;
-    let Some((_, backup)) = request.split_once(' ') else {
+    let Some((word, backup)) = request.split_once(' ') else {
         return Ok(Some(Err(format!(
             "{DRY_RUN_ANNOTATION} is {request:?}: use `kubectl outrigger recover --dry-run`"
         ))));
     };
+    let choice = word.rsplit_once(',').map(|(_, choice)| choice);
+    let users =
+        [RestoreUsers::Latest, RestoreUsers::Restored].into_iter().find(|it| Some(it.word()) == choice);
     let driver = verification::driver(client, live, request);
     Ok(match driver.state().await? {
-        JobState::Missing => match restores::find_backup(client, live, backup).await? {
+        JobState::Missing => match restores::find_backup(client, live, backup, users).await? {
             Ok(stored) => verification::create(&driver, settings, live, &stored).await?.map(Err),
             Err(problem) => Some(Err(problem)),
         },

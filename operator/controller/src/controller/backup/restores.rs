@@ -22,7 +22,7 @@ use outrigger_resources::crd::archive::RestorePoint;
 use outrigger_resources::crd::backup::{BackupTarget, RaftBackup};
 use outrigger_resources::crd::bootstrap::{BootstrapSpec, RestoreSource, SnapshotLocation, SnapshotStatus};
 use outrigger_resources::crd::recovery::file_key;
-use outrigger_resources::crd::restore::OnRestore;
+use outrigger_resources::crd::restore::{OnRestore, RestoreUsers};
 use outrigger_settings::job::{Command, Flag, Report, Variable, Verb};
 use ring::digest;
 
@@ -74,7 +74,7 @@ pub(crate) async fn wanted(
         Err(problem) => return Ok(Some(refused(restore, problem))),
     };
     restore.source = staged_for(live, &found.name);
-    restore.sha256 = found.stored.as_ref().and_then(|stored| stored.sha256.as_ref()?.parse().ok());
+    restore.sha256 = found.stored.as_ref().and_then(|stored| stored.staged_sha256()?.parse().ok());
     if let Some(founder) = founder {
         restore.staging = match &found.stored {
             Some(_) => {
@@ -111,11 +111,11 @@ fn refused(restore: Restore, problem: String) -> Restore {
 /// What the next cluster starts from. A recovery ignores `spec.bootstrap`.
 fn bootstrap(live: &RaftCluster) -> Option<BootstrapSpec> {
     let Some(recovery) = recovery::active(live) else { return live.spec.bootstrap.clone() };
-    Some(recovery_source(live, recovery.backup.as_deref()?))
+    Some(recovery_source(live, recovery.backup.as_deref()?, recovery.users))
 }
 
 /// The source of a recovery from `backup`. The key of a file needs `spec.backup`; without it, the source names nothing.
-fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
+fn recovery_source(live: &RaftCluster, backup: &str, users: Option<RestoreUsers>) -> BootstrapSpec {
     let key = file_key(backup);
     let point = RestorePoint::parse(backup);
     let is_in_store = key.is_some() || point.is_some();
@@ -151,6 +151,7 @@ fn recovery_source(live: &RaftCluster, backup: &str) -> BootstrapSpec {
             revision_bump: None,
             identity_secret: None,
             discard_cluster_ids: Vec::new(),
+            users,
         },
     }
 }
@@ -168,6 +169,7 @@ fn replaced(live: &RaftCluster) -> Option<String> {
 /// The end is read from the folder of the cluster's own ID. That ID is outdated if a tool has restored older PVCs, which name it.
 pub(super) fn add_lineage(live: &RaftCluster, stored: &Stored, command: &mut Command) {
     let Some(own) = replaced(live) else { return };
+    command.variable(Variable::REPLACES, own_folder(live, stored).map(|home| format!("{home}/{own}")));
     if stored.point.is_end() {
         return command
             .variable(Variable::REQUIRE_CURRENT, matches!(stored.file, File::Latest(_)).then_some(true));
@@ -182,8 +184,10 @@ pub(super) async fn find_backup(
     client: &Client,
     live: &RaftCluster,
     backup: &str,
+    users: Option<RestoreUsers>,
 ) -> Result<Result<Stored, String>, PassError> {
-    let found = find(client, &live.namespace().unwrap_or_default(), &recovery_source(live, backup)).await?;
+    let found =
+        find(client, &live.namespace().unwrap_or_default(), &recovery_source(live, backup, users)).await?;
     Ok(found.and_then(|found| found.stored.ok_or_else(|| "it has no file".to_owned())))
 }
 

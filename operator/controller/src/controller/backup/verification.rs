@@ -7,11 +7,12 @@ use std::time::Duration;
 use kube::{Client, ResourceExt as _};
 use outrigger_resources::backup::Stored;
 use outrigger_resources::cluster::build::Settings;
-use outrigger_resources::cluster::build::job::{REPORT_PATH, WORK_PATH};
+use outrigger_resources::cluster::build::job::{REPORT_PATH, TLS_PATH, WORK_PATH, addresses};
 use outrigger_resources::cluster::recovery::{self, Verification};
-use outrigger_resources::cluster::validate;
+use outrigger_resources::cluster::validate::{self, Wanted};
 use outrigger_resources::crd::RaftCluster;
-use outrigger_settings::job::{Command, Report, Variable, Verb};
+use outrigger_resources::crd::restore::RestoreUsers;
+use outrigger_settings::job::{Command, Flag, Report, Variable, Verb};
 use ring::digest;
 
 use super::jobs::{Driver, JobState, Task};
@@ -29,7 +30,7 @@ pub(crate) async fn state(
     live: &RaftCluster,
     backup: &str,
 ) -> Result<Verification, PassError> {
-    let verification = match restores::find_backup(client, live, backup).await? {
+    let verification = match restores::find_backup(client, live, backup, requested_users(live)).await? {
         Err(problem) => Verification::Failed(problem),
         Ok(_) => of_job(driver(client, live, backup).state().await?),
     };
@@ -68,7 +69,9 @@ pub(crate) async fn start(
     live: &RaftCluster,
     backup: &str,
 ) -> Result<Option<String>, PassError> {
-    let Ok(stored) = restores::find_backup(client, live, backup).await? else { return Ok(None) };
+    let Ok(stored) = restores::find_backup(client, live, backup, requested_users(live)).await? else {
+        return Ok(None);
+    };
     let driver = driver(client, live, backup);
     if driver.state().await? != JobState::Missing {
         return driver.delete().await.map(|()| None);
@@ -102,7 +105,20 @@ pub(super) async fn create(
     command.variable(Variable::SHA256, stored.sha256.as_ref());
     retry_connections(live, &mut command);
     restores::add_lineage(live, stored, &mut command);
+    add_running_cluster(live, &wanted, settings, &mut command);
     driver.create(settings, live, &wanted, Task::at_source(command, stored)).await
+}
+
+/// A cluster with a leader may have revoked a password since its last backup, so the Job asks it. Without one, only the store can tell.
+fn add_running_cluster(live: &RaftCluster, wanted: &Wanted, settings: &Settings, command: &mut Command) {
+    let Some(status) = live.status.as_ref().filter(|status| status.leader.is_some()) else { return };
+    let pods = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
+    command.variable(Variable::RUNNING_MEMBERS, Some(addresses(wanted, settings, &pods)));
+    command.flag(Flag::TLS_DIR, TLS_PATH);
+}
+
+fn requested_users(live: &RaftCluster) -> Option<RestoreUsers> {
+    recovery::pending(live)?.users
 }
 
 /// Makes a Job retry connections, unless `spec.jobs.env` says for how long.
@@ -114,7 +130,9 @@ pub(super) fn retry_connections(live: &RaftCluster, command: &mut Command) {
 
 /// One Job for each request, so that no result counts for another request.
 pub(crate) fn driver<'a>(client: &'a Client, live: &RaftCluster, backup: &str) -> Driver<'a> {
-    let request = format!("{} {} {backup}", live.uid().unwrap_or_default(), recovery::next_attempt(live));
+    let users = requested_users(live).map(RestoreUsers::word).unwrap_or_default();
+    let request =
+        format!("{} {}{users} {backup}", live.uid().unwrap_or_default(), recovery::next_attempt(live));
     let digest = digest::digest(&digest::SHA256, request.as_bytes());
     let short = data_encoding::HEXLOWER.encode(digest.as_ref().split_at(4).0);
     Driver::of_cluster(client, live, format!("{}-verify-{short}", live.name_any()))

@@ -109,7 +109,7 @@ async fn store(tools: &Tools, live: RaftCluster, mut record: Record) -> Result<(
         next.founding = register::to_status(&founding);
         next.cluster_id.clone_from(&next.founding.cluster_id);
     }
-    next.recovery = Some(recovery::to_status(record, Time(Timestamp::now())));
+    next.recovery = Some(recovery::to_status(&live, record, Time(Timestamp::now())));
     status::write(client, live.clone(), next).await?;
     tools.teller.tell(&live, notes).await;
     if let Some(backup) = verified {

@@ -26,7 +26,8 @@ pub const WORKER: &str = "outrigger-job";
 const IDENTITY_PATH: &str = "/etc/outrigger/age";
 /// The volume with the certificate, which a Job that asks no member lacks.
 pub const TLS_VOLUME: &str = "tls";
-const TLS_PATH: &str = "/etc/outrigger/job-tls";
+/// Where that volume is mounted.
+pub const TLS_PATH: &str = "/etc/outrigger/job-tls";
 /// Where the Job has room for a file.
 pub const WORK_PATH: &str = "/var/lib/outrigger/work";
 /// The container's termination message.
@@ -87,12 +88,9 @@ impl JobBlueprint<'_> {
         self.identity.or_else(default).filter(|_| self.command.verb.is_read_only())
     }
 
-    /// Whether the quota bounds its files. It does not bound a replay, nor a file beside its ciphertext.
+    /// Whether the quota bounds its files. It does not bound a file beside its ciphertext, nor a replay, which any restore may need.
     fn has_one_file(&self) -> bool {
-        !matches!(self.command.verb, Verb::Archive | Verb::Verify)
-            && self.identity().is_none()
-            && !self.command.has(Flag::LATEST)
-            && !self.command.has(Flag::ENCRYPT_TO)
+        self.command.verb == Verb::Save && !self.command.has(Flag::ENCRYPT_TO)
     }
 
     pub(super) fn labels(&self) -> BTreeMap<String, String> {

@@ -116,7 +116,7 @@ fn allowed(path: &str) -> Allowed {
             Allowed::OwnOrBackup
         }
         ("outrigger.v1.Admin", "ConfirmSkip" | "RememberedKeys") => Allowed::Members,
-        ("outrigger.v1.Admin", "Stage") => Allowed::Restore,
+        ("outrigger.v1.Admin", "Stage") | ("etcdserverpb.Auth", "AuthStatus") => Allowed::Restore,
         _ => Allowed::Operator,
     }
 }
@@ -241,6 +241,8 @@ mod tests {
             ("/outrigger.v1.Admin/ConfirmSkip", [true, true, false, false, false]),
             ("/outrigger.v1.Admin/SkipCommand", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Stage", [false, false, true, false, true]),
+            ("/etcdserverpb.Auth/AuthStatus", [false, false, true, false, true]),
+            ("/etcdserverpb.Auth/UserList", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Restore", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Found", [false, false, true, false, false]),
             ("/outrigger.v1.Admin/Form", [false, false, true, false, false]),

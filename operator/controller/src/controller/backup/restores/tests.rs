@@ -168,10 +168,12 @@ async fn a_recovery_to_the_end_requires_that_its_cluster_id_is_current() {
         ("archive:7", Some(Variable::CLUSTER_IDS.name)),
         ("/imports/etcd.db", None),
     ] {
-        let stored = find_backup(&api.client(), &live, backup).await.unwrap().unwrap();
+        let stored = find_backup(&api.client(), &live, backup, None).await.unwrap().unwrap();
         let mut command = Command::new(Verb::Fetch);
         add_lineage(&live, &stored, &mut command);
-        let names = Vec::from_iter(command.variables.iter().map(|(name, _)| name.as_str()));
+        let (replaces, others) = command.variables.split_first().unwrap();
+        assert_eq!((&*replaces.0, &*replaces.1), (Variable::REPLACES.name, "shop/orders/00000000000000c1"));
+        let names = Vec::from_iter(others.iter().map(|(name, _)| name.as_str()));
         assert_eq!(names, Vec::from_iter(expected), "{backup}");
     }
 }

@@ -83,3 +83,21 @@ fn the_end_of_a_cluster_id_is_outdated_by_a_successor_but_not_by_a_drill() {
     let refusal = check_not_replaced(&files.catalog(), &cluster_id(1)).unwrap_err();
     assert!(refusal.to_string().contains(&folder(3)), "{refusal}");
 }
+
+#[test]
+fn the_heirs_of_a_cluster_are_its_last_successor_with_data_and_any_possible_drill() {
+    let of = |files: &Files, cluster: u64, is_chosen: bool, discarded: &[u64]| {
+        let (catalog, discarded) =
+            (files.catalog(), Vec::from_iter(discarded.iter().copied().map(cluster_id)));
+        Vec::from_iter(heirs(&catalog, &cluster_id(cluster), is_chosen, &discarded).into_iter().map(number))
+    };
+    let mut files = Files::default();
+    save(&mut files, &writer(1, &[]), 1);
+    assert_eq!((of(&files, 1, false, &[]), of(&files, 9, false, &[])), (vec![1], vec![]));
+    save(&mut files, &writer(2, &[1]), 2);
+    assert_eq!((of(&files, 1, true, &[]), of(&files, 1, false, &[2])), (vec![2], vec![1]));
+    save(&mut files, &at(Some("b"), Some("b"), writer(3, &[2, 1])), 3);
+    assert_eq!((of(&files, 2, true, &[]), of(&files, 2, false, &[])), (vec![2], vec![2, 3]));
+    files.record(&writer(4, &[2, 1]), 4000);
+    assert_eq!(of(&files, 1, false, &[3]), [2]);
+}
