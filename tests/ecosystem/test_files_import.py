@@ -13,6 +13,7 @@ import tarfile
 import zipfile
 
 import pytest
+from attributes import ACCESS_ACL, DEFAULT_ACL, acl, attributes, properties
 from election import needs_root
 from processes import PATIENCE_SECONDS, run
 from puppets import Client, puppet
@@ -98,8 +99,67 @@ def test_owners_modes_and_times_pass_through_a_user_who_is_not_root(hosts, site)
         export, data = hosts.export(), files("export", "-")
         found = {name: (export / name).stat() for name in ("sub", "sub/a", "implied")}
         assert {(it.st_uid, it.st_gid) for it in found.values()} == {(33, 3_000_000)}
-        assert [it.st_mode & 0o7777 for it in found.values()] == [0o2550, 0o550, 0o755]
-        assert found["sub/a"].st_mtime_ns == 1700000000_123456789
+        assert [it.st_mode & 0o7777 for it in found.values()] == [0o2550, 0o2550, 0o755]
+        assert found["sub/a"].st_mtime_ns == found["sub"].st_mtime_ns == 1700000000_123456789
+
+
+@pytest.mark.parametrize("flags", [None, "--xattrs", "--xattrs --acls --numeric-owner"], ids=["directory", "xattrs", "acls"])
+def test_attributes_fifos_set_id_bits_and_times_pass_through_an_import_and_an_export(hosts, site, source, flags):
+    (source / "sub").mkdir()
+    (source / "sub/tool").write_bytes(b"a")
+    os.link(source / "sub/tool", source / "second")
+    os.mkfifo(source / "control")
+    (source / "link").symlink_to("sub")
+    for name, value in {"user.a=%3D": b"1\n\n\0\xff", "user.empty": b"", ACCESS_ACL: acl(54_321, 0o550)}.items():
+        os.setxattr(source / "sub/tool", name, value)
+    (source / "sub/tool").chmod(0o6550)
+    os.setxattr(source / "sub", DEFAULT_ACL, acl(54_321))
+    os.setxattr(source, "user.volume", b"1")
+    for number, name in enumerate([".", "sub", "link", "control"]):
+        os.utime(source / name, ns=(0, 1_000_000_001 * (number + 1)), follow_symlinks=False)
+    if flags:
+        store(hosts, subprocess.check_output(["tar", "c", *flags.split(), "-C", source, "."]))
+    else:
+        hosts.files("import", source)
+    for _ in "from the source", "from an export":
+        export, data = hosts.export(), hosts.files("export", "-").stdout
+        assert properties(export) == properties(source)
+        assert (export.stat().st_mtime_ns, attributes(export)) == (1_000_000_001, {"user.volume": b"1"})
+        store(hosts, data)
+    (site.folder / "unpacked").mkdir()
+    subprocess.run(["tar", "xp", "--xattrs", "--xattrs-include=*", "-C", site.folder / "unpacked"], input=data, check=True)
+    assert properties(site.folder / "unpacked") == properties(source)
+
+
+def test_the_attributes_of_bsdtar_are_read_and_what_no_node_could_keep_is_refused(hosts):
+    text = "user::rwx,group::---,other::---,user:ada:r--:12,mask::r-x"
+    store(hosts, archive({"a": b"a"}, pax_headers={"SCHILY.acl.access": text, "LIBARCHIVE.xattr.user.a%20b": "AQoC", "SCHILY.xattr.security.selinux": "x"}))
+    assert properties(hosts.export())["a"][::4] == ("-rwxr-x---", {ACCESS_ACL: acl(12), "user.a b": b"\1\n\2"})
+    for fields, problem in [
+        ({"type": tarfile.CHRTYPE}, '"a" is a device'),
+        ({"pax_headers": {"SCHILY.acl.access": text.replace(":12", "")}}, '"ada" without a number'),
+        ({"pax_headers": {"SCHILY.acl.access": text.replace(",mask::r-x", "")}}, "ACL is invalid"),
+        ({"pax_headers": {"SCHILY.acl.ace": "owner@:rw::allow"}}, "NFSv4"),
+        ({"pax_headers": {"SCHILY.xattr.user.a": "1"}, "type": tarfile.FIFOTYPE}, "does not allow its extended attribute user.a"),
+        ({"pax_headers": {f"SCHILY.xattr.user.{name}": "x" * 60_000 for name in "abc"}}, "over the limit"),
+        ({"pax_headers": {"SCHILY.xattr.user.a": "\n10 path=b\n"}}, "newline"),
+    ]:
+        assert problem in store(hosts, archive({"a": b""}, **fields), code=1).error
+    with tarfile.open(fileobj=(data := io.BytesIO(archive({"b": b"b"}))), mode="a") as tar:
+        tar.add("/dev/null", "null")
+    store(hosts, data.getvalue(), "--ignore=null")
+    assert list(properties(hosts.export())) == ["b"]
+
+
+def test_the_top_directory_of_an_archive_does_not_lock_the_program_out(hosts):
+    (host,) = hosts.all
+    host.directory.mkdir(0o755)
+    before = host.directory.stat()
+    store(hosts, archive({".": None, "a": b"a"}, mode=0o700, uid=501, mtime=7))
+    host.start()
+    Client(hosts.leader()).do("")
+    after = host.directory.stat()
+    assert (after.st_mode, after.st_uid, after.st_mtime) == (before.st_mode, before.st_uid, 7)
 
 
 def test_a_leading_folder_is_refused_until_the_user_says_what_it_is(hosts):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 import singleton_files
+from attributes import ACCESS_ACL, DEFAULT_ACL, acl, attributes
 from election import needs_root
 from nodes import (
     failing_disk,
@@ -267,13 +268,13 @@ def test_what_a_node_lacks_is_named_and_loses_nothing(new_hosts, lacking):
 
 
 def contents(root):
-    """All that is stored about each path. A time is stored only for a regular file."""
+    """All that is stored about each path."""
     found = {}
     for path in root.rglob("*"):
         name, status = str(path.relative_to(root)), path.lstat()
         if not name.startswith(".outrigger"):
             data = (path.read_bytes(), status.st_mtime_ns, status.st_nlink) if stat.S_ISREG(status.st_mode) else path.is_symlink() and path.readlink()
-            found[name] = (oct(status.st_mode), status.st_uid, status.st_gid, data)
+            found[name] = (oct(status.st_mode), status.st_uid, status.st_gid, data, status.st_mtime_ns, attributes(path))
     return found
 
 
@@ -294,6 +295,9 @@ def change_everything(client, top):
         f"os.chmod('{top}/link', 0o400); os.utime('{top}/link', (1, 1_000_000_000.5))",
         f"os.rename('{top}/inner', '{top}-moved'); os.chmod('{top}-moved/deep', 0o2750)",
         write(f"{top}-moved/deep/file") + f"\nos.chmod('{top}-moved/deep', 0o500)",
+        f"os.mkfifo('{top}/fifo'); os.link('{top}/fifo', '{top}/also'); os.setxattr('{top}', {DEFAULT_ACL!r}, {acl(12)})",
+        write(f"{top}/tool") + f"\nos.setxattr('{top}/tool', 'user.a', b'1'); os.setxattr('{top}/tool', {ACCESS_ACL!r}, {acl(34)})",
+        f"os.setxattr('{top}/tool', 'user.a', b'2'); os.chmod('{top}/tool', 0o6550)",
         f"os.mkdir('{top}/gone')\n" + write(f"{top}/gone/file"),
         f"os.remove('{top}/gone/file'); os.rmdir('{top}/gone')",
     ]:
@@ -312,7 +316,7 @@ def test_root_without_dac_override_keeps_the_files_of_another_user(shared_folder
         return contents(leader.directory)
 
     expected = follow(first, second, client, "first")
-    assert expected["first/link"] == ("0o100400", USER, USER, (b"changed" + b"a" * 9993, 1_000_000_000_500_000_000, 2))
+    assert expected["first/link"][:4] == ("0o100400", USER, USER, (b"changed" + b"a" * 9993, 1_000_000_000_500_000_000, 2))
     stop(first)
     client = await_takeover(hosts, second)
     assert contents(second.directory) == expected

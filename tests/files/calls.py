@@ -20,6 +20,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from attributes import ACCESS_ACL, DEFAULT_ACL, acl, attributes
 from unseen import (
     MAPPED_BYTES,
     SLOTS,
@@ -60,6 +61,10 @@ REGION_BYTES = 150_000
 DIRECTORIES = ["", "d", "e", "d/deep"]
 NAMES = ["f", "g-wal", "sp ace\n", os.fsdecode(b"\xff\xfe")]
 SIZES = [1, 100, 4096, 5000, 70_000, 300_000]
+MODES = [0o700, 0o755, 0o2755, 0o4711, 0o1770]
+ATTRIBUTES = ["user.a", "user.b=%", ACCESS_ACL, DEFAULT_ACL]
+# An actor sets times below this one. Any later time is the clock's, and differs when the calls are repeated.
+MAX_SET_NANOS = 10**15
 PUNCH_HOLE_KEEP_SIZE, RENAME_EXCHANGE, AT_FDCWD = 3, 2, -100
 libc = ctypes.CDLL(None)
 
@@ -86,7 +91,10 @@ def digest(root: Path, actor: int) -> str:
         status = path.lstat()
         # A name outside the directory is not stored.
         links = 0 if stat.S_ISDIR(status.st_mode) or path.name == "linked" else status.st_nlink
-        found.update(repr((str(path.relative_to(root)), status.st_mode, links)).encode())
+        # A write sets the time of a file or a FIFO in a step of its own.
+        is_dated = stat.S_ISDIR(status.st_mode) or stat.S_ISLNK(status.st_mode)
+        nanos = min(status.st_mtime_ns, MAX_SET_NANOS) if is_dated else 0
+        found.update(repr((str(path.relative_to(root)), status.st_mode, links, nanos, attributes(path))).encode())
         if stat.S_ISREG(status.st_mode):
             found.update(hashlib.sha256(path.read_bytes()).digest())
         elif stat.S_ISLNK(status.st_mode):
@@ -115,6 +123,8 @@ class Actor:
             os.close(self.open[slot])
         self.open[slot] = -1
         self.open[slot] = os.open(path, flags | os.O_RDWR | os.O_NOFOLLOW, 0o644)
+        # It may be a FIFO, which nobody reads.
+        os.set_blocking(self.open[slot], False)
 
     def write_outside(self, data: bytes, offset: int) -> None:
         with open(self.outside, "r+b", 0) as file:
@@ -141,8 +151,10 @@ class Actor:
         file, start = self.open[slot], rng.randrange(max(SIZES))
         data = self.noise[start : start + size] if rng.random() < 0.9 else bytes(size)
         one, other, here, there = self.path(), self.path(), self.directory(), self.directory()
-        flags, mode = rng.choice([0, os.O_CREAT, os.O_CREAT, os.O_CREAT | os.O_TRUNC, os.O_CREAT | os.O_APPEND]), rng.choice([0o700, 0o755])
+        flags, mode = rng.choice([0, os.O_CREAT, os.O_CREAT, os.O_CREAT | os.O_TRUNC, os.O_CREAT | os.O_APPEND]), rng.choice(MODES)
         in_region = self.number * REGION_BYTES + rng.randrange(REGION_BYTES - 9000)
+        described, attribute, nanos = rng.choice([one, here]), rng.choice(ATTRIBUTES), rng.randrange(MAX_SET_NANOS)
+        value = data[: start % 300] if attribute.startswith("user.") else acl(start)
         links = "link" in self.scenario and self.number != OUTSIDER
         weighted = [
             (6, lambda: self.reopen(slot, one, flags)),
@@ -165,7 +177,12 @@ class Actor:
             (2, lambda: os.mkdir(here)),
             (1, lambda: os.rmdir(here)),
             (1, lambda: os.rename(here, there)),
-            (1, lambda: os.chmod(one, mode)),
+            (2, lambda: os.chmod(described, mode)),
+            (1, lambda: os.mkfifo(one)),
+            (3, lambda: os.setxattr(described, attribute, value, follow_symlinks=False)),
+            (1, lambda: os.setxattr(file, attribute, value)),
+            (1, lambda: os.removexattr(described, attribute, follow_symlinks=False)),
+            (2, lambda: os.utime(described, ns=(0, nanos), follow_symlinks=False)),
             (6 if self.store else 0, lambda: self.store and self.store(start % MAPPED_BYTES, data[0])),
             (2 if "splice" in self.scenario else 0, lambda: self.splice(data[:4096], in_region)),
             (1 if links else 0, lambda: os.link(self.home / "linked", self.outside)),

@@ -26,6 +26,7 @@ from pathlib import Path
 
 import calls
 import unseen
+from attributes import properties
 from standby import Standby
 
 TIMEOUT_SECONDS = 120
@@ -184,6 +185,12 @@ def main(outrigger: str, endpoint: str, parent: Path, seed: int, count: int) -> 
     for actor in range(calls.ACTORS):
         is_equal = calls.digest(folder / "standby", actor) == calls.digest(folder / "directory", actor)
         assert is_equal, f"seed {seed}: the standby has other files: {sorted(listing(folder / 'standby') ^ listing(folder / 'directory'))}"
+    # A write to a FIFO or through a mapping sets a time that need not be stored.
+    ours, theirs = (
+        {path: (*found[:3], found[3] if found[0][0] in "dl" else 0, found[4]) for path, found in properties(folder / name).items()}
+        for name in ("directory", "standby")
+    )
+    assert ours == theirs, f"seed {seed}: the standby differs in {[(path, it, theirs.get(path)) for path, it in ours.items() if it != theirs.get(path)]}"
     if "slots" in calls.scenario(seed):
         assert (folder / "standby/slots").read_bytes() == (folder / "directory/slots").read_bytes(), f"seed {seed}: the standby has other slots"
     assert max(sent) - first > 3, "the calls were stored in too few cuts to prove anything"

@@ -1,6 +1,7 @@
 """A standby that is killed, frozen and tampered with while it follows a leader's files, and that takes over in the end."""
 
 import contextlib
+import os
 import random
 import shutil
 import signal
@@ -16,7 +17,7 @@ def tamper(directory: Path, rng: random.Random) -> None:
     """Changes one path as a command of `kubectl exec` might. The wrapper may be changing it too."""
     with contextlib.suppress(OSError, IndexError):
         path = rng.choice(sorted(path for path in directory.rglob("*") if ".outrigger" not in path.parts and not path.is_symlink()))
-        kind = rng.choice(["overwrite", "overwrite", "add", "remove", "rename", "chmod"])
+        kind = rng.choice(["overwrite", "overwrite", "add", "remove", "rename", "chmod", "attribute", "time"])
         if kind == "overwrite":
             with path.open("r+b") as file:
                 file.seek(rng.randint(0, path.stat().st_size))
@@ -27,6 +28,10 @@ def tamper(directory: Path, rng: random.Random) -> None:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         elif kind == "rename":
             path.rename(path.with_name("renamed"))
+        elif kind == "attribute":
+            os.setxattr(path, rng.choice(["user.a", "user.foreign"]), b"foreign")
+        elif kind == "time":
+            os.utime(path, (1, 1))
         else:
             path.chmod(0o711)
 

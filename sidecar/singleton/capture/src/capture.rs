@@ -7,6 +7,7 @@
 mod examine;
 mod moment;
 mod rewrites;
+mod status;
 mod suspects;
 
 use std::io;
@@ -22,6 +23,7 @@ use outrigger_files::{
 use outrigger_settings::files::{Cause, Ignore, MAX_BYTES};
 
 use self::rewrites::Rewrites;
+use self::status::Baseline;
 use self::suspects::Suspects;
 use crate::error::CaptureError;
 use crate::meter::Meter;
@@ -51,6 +53,9 @@ pub struct Capture {
     doubts: Table<u64, Doubt>,
     /// Those among them that may have been linked into place.
     linked_in: Table<u64, ()>,
+    /// Those whose extended attributes must be read.
+    described: Table<u64, ()>,
+    baseline: Baseline,
     suspects: Suspects,
     rewrites: Rewrites,
     /// When all events were last known, in seconds since 1970.
@@ -85,7 +90,7 @@ impl Capture {
         let namespace =
             Namespace::new(Monitor::new(scope, Meter::default(), Box::new(|| {}))?, Names::default());
         let mut capture = Self::of(Tree::after(Head::default()), namespace);
-        capture.spool.directory = None;
+        (capture.spool.directory, capture.baseline) = (None, Baseline::Imported);
         capture.take(u64::MAX, false).map(|_| capture)
     }
 
@@ -99,7 +104,7 @@ impl Capture {
             Names::of(tree.entries()).map_err(|problem| CaptureError::io(root)(io::Error::other(problem)))?;
         let mut capture =
             Self::of(tree, Namespace::new(Monitor::new(scope, Meter::default(), Box::new(|| {}))?, names));
-        capture.spool.directory = Some(scratch.to_owned());
+        (capture.spool.directory, capture.baseline) = (Some(scratch.to_owned()), Baseline::Imported);
         capture.doubt_all();
         Ok(capture)
     }
@@ -111,7 +116,9 @@ impl Capture {
             tree,
             spool: FileSpool::new(namespace.monitor.scope.root.clone()),
             monitor: Arc::clone(&namespace.monitor),
+            baseline: Baseline::before_run(&namespace.monitor.scope.root),
             namespace,
+            described: Table::default(),
             doubts: Table::default(),
             linked_in: Table::default(),
             suspects: Suspects::default(),
@@ -225,6 +232,7 @@ impl Capture {
         self.namespace.drop_detached(&mut self.tree);
         self.doubts
             .retain(|file, _| self.namespace.node(*file).is_some() || self.tree.entries().contains_key(file));
+        self.described.retain(|file, ()| self.tree.entries().contains_key(file));
         result?;
         self.linked_in = Table::default();
         self.rewrites.end_cut(&self.tree);
@@ -343,6 +351,10 @@ impl Capture {
         if names.may_be_link {
             self.linked_in.insert(file, ());
         }
+        // The events of a former name are not passed on to a new one.
+        if names.is_described || names.is_relinked || changes.is_described {
+            self.described.insert(file, ());
+        }
         let mut doubt = changes.doubt(names);
         if let Some(node) = self.namespace.node(file).filter(|_| matches!(doubt, Doubt::All(_))) {
             // What the program's calls go by may be out of date.
@@ -361,6 +373,8 @@ impl Capture {
     /// Makes the next cut compare every stored file in full.
     pub fn doubt_all(&mut self) {
         self.doubts = self.tree.entries().keys().map(|file| (file, Doubt::All(Cause::Unknown))).collect();
+        self.doubts.insert(ROOT, Doubt::Entry);
+        self.described = self.tree.entries().keys().map(|file| (file, ())).collect();
     }
 
     fn check_bytes(&self, limit: u64) -> Result<(), LimitError> {

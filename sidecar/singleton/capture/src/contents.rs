@@ -146,6 +146,11 @@ pub fn inode_of(metadata: &Metadata) -> Inode {
     Inode { device: metadata.dev(), number: metadata.ino() }
 }
 
+/// The time of a file's last change in nanoseconds since 1970.
+pub fn modified_nanos(metadata: &Metadata) -> i64 {
+    metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec())
+}
+
 /// Precedes a lookup in the directory, and makes it fail at random in a test. The kernel never says wrongly that a name is missing.
 pub(crate) fn lookup() -> io::Result<()> {
     outrigger_seccomp::observation().map_err(|_| Errno::MFILE.into())

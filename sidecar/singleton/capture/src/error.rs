@@ -35,6 +35,9 @@ pub enum CaptureError {
         /// The kernel's error.
         error: io::Error,
     },
+    /// Its number means another device on another node, and few containers may create one.
+    #[error("{0:?} is a device, which cannot be stored: remove or ignore it")]
+    Device(PathBuf),
     /// The kernel opens no longer path.
     #[error("a path below {0:?} is longer than 4,096 bytes: remove or ignore it")]
     TooDeep(PathBuf),
@@ -55,7 +58,9 @@ impl CaptureError {
         match self {
             Self::Watch { .. } | Self::Missing(_) => true,
             Self::Io { error, .. } => is_fault_of_node(error),
-            Self::Changing(_) | Self::Restless(_) | Self::TooDeep(_) | Self::Limit(_) => false,
+            Self::Changing(_) | Self::Restless(_) | Self::Device(_) | Self::TooDeep(_) | Self::Limit(_) => {
+                false
+            }
         }
     }
 

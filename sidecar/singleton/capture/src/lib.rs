@@ -4,6 +4,7 @@
 //! at one moment for all files. It never writes to the program's files, and takes none of their locks. `outrigger-mirror` goes the other
 //! way, and shares the directory's [`Scope`] and [`Namespace`] with it.
 
+mod attributes;
 mod capture;
 mod contents;
 mod directory;
@@ -23,8 +24,9 @@ mod swap;
 mod tests;
 mod watcher;
 
+pub use attributes::read_attributes;
 pub use capture::{Capture, Findings};
-pub use contents::{as_owner_of, compare_file, inode_of};
+pub use contents::{as_owner_of, compare_file, inode_of, modified_nanos};
 pub use directory::Directory;
 pub use error::{CaptureError, DirectoryError};
 pub use holders::held_files;

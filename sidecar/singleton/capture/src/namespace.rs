@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::mem::MaybeUninit;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ const RELINKED: NameChanges = NameChanges { is_unknown: false, may_be_link: fals
 /// What a numbered file is on disk.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Node {
-    /// A file, a directory or a symbolic link.
+    /// Its type.
     pub kind: Kind,
     /// Its inode.
     pub inode: Inode,
@@ -179,8 +179,10 @@ impl Namespace {
         let Some(directory) = self.by_watch.get(&watch).copied() else { return };
         if !name.is_empty() {
             self.pending.entry(directory).or_default().names.update(name, |it| it.merge(changes));
-        } else if directory == ROOT {
+        } else if directory == ROOT && changes.is_relinked {
             self.forget(ROOT);
+        } else if directory == ROOT {
+            self.touched.update(ROOT, |it| it.merge(changes));
         }
     }
 
@@ -286,10 +288,15 @@ impl Namespace {
         // Most events are writes to a known file, which need no lookup.
         pending.names.retain(|name, changes| {
             let known = self.names.get(&Name { parent: file, name: name.clone() });
-            let Some(child) = known.filter(|child| !changes.is_relinked && self.nodes.contains_key(child))
+            let Some((child, node)) =
+                known.filter(|_| !changes.is_relinked).and_then(|child| Some((child, self.node(child)?)))
             else {
                 return true;
             };
+            // What passes through a FIFO changes nothing that is stored.
+            if node.kind == Kind::Fifo && !changes.is_described {
+                return false;
+            }
             self.touched.update(child, |it| it.merge(*changes));
             self.last_change = Some(path.join(OsStr::from_bytes(name)));
             false
@@ -314,6 +321,7 @@ impl Namespace {
                 pending.names.update(name.map_err(&failed)?, |it| it.merge(changes));
             }
             pending.listing = None;
+            self.touched.update(file, |it| it.is_described = true);
         }
         let mut result = Ok(());
         pending.names.retain(|name, changes| {
@@ -350,6 +358,15 @@ impl Namespace {
         let old = self.names.get(&name);
         if old.is_some() || !is_excluded {
             self.last_change = Some(path.clone());
+            // The change of a name has set the directory's time.
+            if changes.is_relinked && (old.is_some() || kind.is_some() || !self.is_wal(&name)) {
+                self.touched.update(parent.file, |_| {});
+            }
+        }
+        let is_device =
+            |found: &Metadata| found.file_type().is_block_device() || found.file_type().is_char_device();
+        if !is_excluded && metadata.as_ref().is_some_and(is_device) {
+            return Err(CaptureError::Device(path));
         }
         let found = match metadata.zip(kind).filter(|_| !is_excluded) {
             None => None,
@@ -377,6 +394,14 @@ impl Namespace {
         Ok(true)
     }
 
+    /// SQLite creates and removes a stored database's WAL and its index even to read. A read must not wait for the quorum because of that.
+    fn is_wal(&self, Name { parent, name }: &Name) -> bool {
+        let database = sqlite::database_of(Path::new(OsStr::from_bytes(name)));
+        database.is_some_and(|it| {
+            self.names.get(&Name { parent: *parent, name: it.as_os_str().as_bytes().to_vec() }).is_some()
+        })
+    }
+
     /// Returns false if the directory cannot have this name before other events are known.
     fn relink(&mut self, name: Name, found: Option<u64>, changes: NameChanges, tree: &Tree) -> bool {
         if let Some(old) = self.names.unlink(&name) {
@@ -386,6 +411,7 @@ impl Namespace {
             self.touched.update(old, |it| {
                 it.is_unknown |= has_links && changes.modified > 0;
                 it.was_closed |= changes.was_closed;
+                it.is_described |= changes.is_described;
             });
         }
         let Some(file) = found else { return true };
@@ -469,18 +495,20 @@ impl Drop for Namespace {
     }
 }
 
+/// A socket has none. Its name is of no use once its process has ended, so it is not stored.
 pub(crate) fn kind_of(metadata: &Metadata) -> Option<Kind> {
     let kinds = [
         (metadata.is_file(), Kind::File),
         (metadata.is_dir(), Kind::Directory),
         (metadata.is_symlink(), Kind::Link),
+        (metadata.file_type().is_fifo(), Kind::Fifo),
     ];
     kinds.into_iter().find_map(|(is_it, kind)| is_it.then_some(kind))
 }
 
 /// Waits for a change of names that is under way. Its effect may have been seen already, and its event is queued under the same lock that
 /// listing the directory takes.
-fn await_name_changes(directory: &File) {
+pub(crate) fn await_name_changes(directory: &File) {
     let mut buffer = [MaybeUninit::uninit(); 64];
     RawDir::new(directory, &mut buffer).next();
 }

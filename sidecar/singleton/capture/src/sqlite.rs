@@ -147,6 +147,10 @@ fn sibling(database: &Path, suffix: &str) -> PathBuf {
 
 fn open(path: &Path) -> io::Result<File> {
     as_owner_of(path, || {
+        // Opening a FIFO would wake a process that waits to write to it.
+        if !path.symlink_metadata()?.is_file() {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
         OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)
     })
 }

@@ -1,10 +1,11 @@
 //! The capture without a filter, so every writer is one from outside. tests/files/calls_model.py has it with one.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use outrigger_files::{Cut, Keys, Taken};
 use outrigger_settings::files::Ignore;
@@ -115,4 +116,36 @@ fn a_cut_waits_for_as_much_output_as_the_previous_one_has_released_but_not_beyon
     cut_until(soon);
     monitor.gather();
     assert!(Instant::now() >= soon);
+}
+
+#[test]
+fn a_read_of_a_database_an_ignored_file_and_data_in_a_fifo_need_no_transaction() {
+    let root = tempfile::tempdir().unwrap();
+    let path = |name: &str| root.path().join(name);
+    fs::write(path("a.db"), "x").unwrap();
+    rustix::fs::mkfifoat(rustix::fs::CWD, path("control"), rustix::fs::Mode::RWXU).unwrap();
+    for name in ["", "control"] {
+        File::options()
+            .read(true)
+            .write(!name.is_empty())
+            .open(path(name))
+            .unwrap()
+            .set_modified(UNIX_EPOCH)
+            .unwrap();
+    }
+    let mut capture = Capture::of_source(root.path(), Ignore::new(&["*.tmp".to_owned()]).unwrap()).unwrap();
+    let mut has_changed_after = |names: &[&str]| {
+        for name in names {
+            fs::write(path(name), "x").and_then(|()| fs::remove_file(path(name))).unwrap();
+        }
+        File::options().read(true).write(true).open(path("control")).unwrap().write_all(b"x").unwrap();
+        let taken = capture.take(u64::MAX, false).unwrap();
+        let has_changed = capture.tree.has_changes();
+        store(&mut capture, taken);
+        has_changed
+    };
+    assert!(has_changed_after(&[]));
+    assert!(!has_changed_after(&["a.db-wal", "a.db-shm", "cache.tmp"]));
+    // Any other name sets the directory's time, even if it does not last.
+    assert!(has_changed_after(&["b.db-wal"]));
 }

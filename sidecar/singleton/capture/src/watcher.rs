@@ -239,14 +239,20 @@ impl Watcher {
                             }
                         }
                         (None, Some(inode)) => {
-                            let counts = &mut self.changes.inodes.entry(inode).or_default().modified;
-                            if let Some(count) = counts.get_mut(index) {
+                            let changes = self.changes.inodes.entry(inode).or_default();
+                            changes.is_described |= event.mask.contains(EventMask::ATTRIB);
+                            if let Some(count) = changes.modified.get_mut(index) {
                                 *count += u64::from(event.mask.contains(EventMask::MODIFY));
                             }
                         }
-                        // The root has no parent that would report its removal.
+                        // The root has no parent that would report its removal or its status.
                         (None, None) if event.mask.contains(EventMask::DELETE_SELF) => {
                             self.changes.note(watch, Vec::new(), Event::Deleted);
+                        }
+                        (None, None)
+                            if index == 0 && event.mask.intersects(EventMask::ATTRIB | EventMask::MODIFY) =>
+                        {
+                            self.changes.note(watch, Vec::new(), Event::Described);
                         }
                         (Some(_), _) | (None, None) => {}
                     }

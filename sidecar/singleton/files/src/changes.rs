@@ -44,7 +44,7 @@ pub enum Event {
     Modified,
     /// A writer has closed the file.
     Closed,
-    /// Its mode, owner or times were set.
+    /// Its mode, owner, times or extended attributes were set.
     Described,
 }
 
@@ -87,6 +87,8 @@ pub struct NameChanges {
     pub is_open: Option<bool>,
     /// A writer has closed it. One that the filter does not see may have used a mapping.
     pub was_closed: bool,
+    /// Its extended attributes may have been set.
+    pub is_described: bool,
 }
 
 impl NameChanges {
@@ -98,6 +100,7 @@ impl NameChanges {
         modified: 0,
         is_open: None,
         was_closed: false,
+        is_described: true,
     };
 
     /// Adds later events of the same name.
@@ -107,6 +110,7 @@ impl NameChanges {
         self.may_be_link |= later.may_be_link;
         self.modified += later.modified;
         self.was_closed |= later.was_closed;
+        self.is_described |= later.is_described;
         self.is_open = later.is_open.or(self.is_open);
     }
 }
@@ -126,6 +130,8 @@ pub struct InodeChanges {
     pub is_uncounted: bool,
     /// A call has found it empty, or emptied it.
     pub was_empty: bool,
+    /// Its extended attributes may have been set.
+    pub is_described: bool,
 }
 
 impl InodeChanges {
@@ -165,7 +171,7 @@ impl InodeChanges {
 /// The events and calls since the files were last read.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// By the directory's watch and the name.
+    /// By the directory's watch and the name. The empty name stands for the directory itself.
     pub names: HashMap<(WatchId, Vec<u8>), NameChanges>,
     /// By file, whether it is stored or not.
     pub inodes: HashMap<Inode, InodeChanges>,
@@ -216,7 +222,10 @@ impl Changes {
                 (changes.is_open, changes.was_closed) = (Some(false), true);
                 return;
             }
-            Event::Described => return,
+            Event::Described => {
+                changes.is_described = true;
+                return;
+            }
             Event::Created => changes.merge(NameChanges::FOUND),
             Event::Deleted => {}
             // A doubt is copied and never moved, because an exchange of two names looks like two renames.

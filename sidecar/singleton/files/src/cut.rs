@@ -9,7 +9,7 @@ use std::io;
 
 use prost::Message as _;
 
-use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, Stored};
+use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Head, Key, Keys, Stored};
 use crate::record::{Patch, Record};
 use crate::tree::{Chunk, Spool, Staged, Tree};
 use crate::writer::{Operation, Transaction};
@@ -158,7 +158,7 @@ impl Cut {
             tree.previous_bytes = 0;
         }
         tree.head = Head {
-            format: FORMAT,
+            format: tree.format(),
             cut,
             time,
             bytes: tree.bytes,
@@ -167,6 +167,7 @@ impl Cut {
             next_file: tree.next_file,
             generation: tree.generation,
             log_start,
+            root: tree.root.clone(),
             ..tree.head
         };
     }

@@ -15,7 +15,7 @@ use crate::layout::{Head, Stored};
 use crate::table::{Field, Table};
 use crate::tree::Tree;
 
-const VERSION: &str = concat!("1 ", env!("CARGO_PKG_VERSION"));
+const VERSION: &str = concat!("2 ", env!("CARGO_PKG_VERSION"));
 const FRAME_ROWS: usize = 256;
 /// A smaller download is not worth an index.
 const MIN_UNINDEXED_BYTES: u64 = 8 << 20;
@@ -52,7 +52,10 @@ impl Tree {
         self.unindexed_bytes = 0;
         let mut frames = Frames { stream: to?, digest: Context::new(&SHA256), bytes: 0 };
         frames.write(&VERSION)?;
-        frames.write(&(provenance, &self.head, self.hashes.key, self.hashes.count, &self.log))?;
+        // The head leaves out fields, which only a format with names allows.
+        let head = serde_json::to_vec(&self.head)?;
+        frames.write(&(provenance, head, self.hashes.key, self.hashes.count, &self.log))?;
+        frames.write(&self.format_3_entries)?;
         frames.write_table(&self.entries)?;
         frames.write_table(&self.chunks)?;
         frames.write_table(&self.hashes.chunks)?;
@@ -65,9 +68,12 @@ impl Tree {
     pub fn from_index(from: impl Read) -> Option<(Self, Provenance)> {
         let mut frames = Frames { stream: from, digest: Context::new(&SHA256), bytes: 0 };
         frames.read::<String>().filter(|version| version == VERSION)?;
-        let (provenance, head, key, count, log): (Provenance, Head, [u64; 2], u64, VecDeque<Stored>) =
+        let (provenance, head, key, count, log): (Provenance, Vec<u8>, [u64; 2], u64, VecDeque<Stored>) =
             frames.read()?;
+        let head = Head::parse(&head).ok()?;
         let mut tree = Self {
+            format_3_entries: frames.read()?,
+            root: head.root.clone(),
             generation: head.generation,
             next_file: head.next_file,
             bytes: head.bytes,

@@ -1,4 +1,7 @@
-//! The keys of format 2.
+//! The keys of formats 2 and 3.
+//!
+//! Format 3 adds extended attributes, FIFOs and the set-ID bits of files. A head has it only while the state has one of those, so version
+//! 0.5.0 can read all other states.
 //!
 //! A change may not fit into one transaction, and the writer can die between two of them. So a key's name includes the cut that created
 //! it, and the key `head` names the last complete cut. Every revision of the keyspace therefore holds one whole state.
@@ -22,8 +25,12 @@ use outrigger_settings::singleton::ELECTION;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
-/// The version of the layout.
-pub const FORMAT: u32 = 2;
+use crate::root::Root;
+
+/// The latest version of the layout.
+pub const FORMAT: u32 = 3;
+/// The first version with these keys.
+pub(crate) const FORMAT_2: u32 = 2;
 /// What the keys of every election's files begin with.
 pub const ALL_FILES: &str = "outrigger.dev/files/";
 /// The unit in which files are compared.
@@ -286,6 +293,9 @@ pub struct Head {
     /// How much of the quota these files may take. The writers of other elections leave that much free.
     #[serde(default)]
     pub reserved: u64,
+    /// The directory itself. Version 0.5.0 drops it, which leaves each node's directory as it is.
+    #[serde(default)]
+    pub(crate) root: Root,
 }
 
 impl Head {
@@ -308,9 +318,15 @@ impl Head {
         serde_json::from_value(json).map_err(|_| LoadError::Damaged("their head is invalid".to_owned()))
     }
 
+    /// Whether its state is a generation of keys. One of format 1 must be converted, and an empty head has none.
+    #[must_use]
+    pub const fn has_generation(&self) -> bool {
+        self.format >= FORMAT_2
+    }
+
     /// How much of the quota others must leave to these files. Format 1 reserves nothing, and takes about the files' size.
     #[must_use]
     pub fn share_of_quota(&self) -> u64 {
-        if self.format == FORMAT { self.reserved } else { self.reserved.max(self.bytes) }
+        if self.has_generation() { self.reserved } else { self.reserved.max(self.bytes) }
     }
 }

@@ -5,6 +5,7 @@
 //! of that cut. [`Loader`] reads a state back or follows it, and [`Known`] decides whether a program may start from it.
 //! [`Ledger`] decides when the program's output may leave.
 
+mod attributes;
 mod changes;
 mod cut;
 mod hashes;
@@ -16,12 +17,14 @@ mod legacy;
 mod load;
 mod names;
 mod record;
+mod root;
 mod table;
 #[cfg(test)]
 mod tests;
 mod tree;
 mod writer;
 
+pub use attributes::{ACCESS_ACL, Attribute, Attributes, CAPABILITIES, DEFAULT_ACL};
 pub use changes::{Changes, Doubt, Event, Inode, InodeChanges, NameChanges, WatchId};
 pub use cut::Cut;
 pub use hashes::{Hashes, Piece};
@@ -32,6 +35,7 @@ pub use ledger::{Evidence, Ledger, Taken, Verdict};
 pub use load::{Loaded, Loader, Read};
 pub use names::{Difference, Names};
 pub use record::{Entry, Kind, Name, Patch, ROOT};
+pub use root::Root;
 pub use table::{Extent, Swap, Table, use_swap};
 pub use tree::{LimitError, MAX_COUNT, MAX_LINKS, MAX_SIZE, Spool, Tree};
 pub use writer::{Condition, Fence, Operation, Superseded, Transaction, Writer};

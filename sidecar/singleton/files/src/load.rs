@@ -10,10 +10,10 @@ use rangemap::RangeSet;
 pub use self::resume::Read;
 use crate::cut::Cut;
 use crate::hashes::Hashes;
-use crate::layout::{CHUNK_BYTES, ChunkId, FORMAT, Head, Key, Keys, LoadError, Stored};
+use crate::layout::{CHUNK_BYTES, ChunkId, Head, Key, Keys, LoadError, Stored};
 use crate::legacy;
 use crate::names::{Difference, Names};
-use crate::record::{Entry, Patch, Record};
+use crate::record::{Entry, Kind, Patch, Record};
 use crate::tree::{MAX_SIZE, Tree};
 use crate::writer::Operation;
 
@@ -150,10 +150,11 @@ impl Loader {
     fn take_head(&mut self, head: Head) {
         self.has_head = true;
         self.tree = Tree::after(head.clone());
-        if head.format == FORMAT {
+        if head.has_generation() {
             self.tree.generation = head.generation;
             self.tree.next_file = head.next_file;
             self.tree.previous_bytes = 0;
+            self.tree.root = head.root;
         }
     }
 
@@ -272,7 +273,7 @@ impl Loader {
 
     fn remove_entry(&mut self, file: u64) {
         self.touch(file);
-        self.tree.bytes -= self.tree.entries.remove(&file).map_or(0, |old| old.size);
+        self.tree.take_entry(file);
         self.difference.removed.insert(file, ());
     }
 
@@ -300,7 +301,9 @@ impl Loader {
                 && patch.length <= CHUNK_BYTES - patch.offset % CHUNK_BYTES
                 && patch.data.len() as u64 <= patch.length
         };
-        let is_valid_entry = |entry: &Entry| entry.size <= MAX_SIZE && entry.file < self.tree.next_file;
+        let is_valid_entry = |entry: &Entry| {
+            entry.size <= MAX_SIZE && entry.file < self.tree.next_file && Kind::is_valid(entry.kind)
+        };
         let is_valid = |record: &Record| {
             record.patches.iter().all(is_valid_patch) && record.entries.iter().all(is_valid_entry)
         };

@@ -4,7 +4,9 @@
 use prost::{Enumeration, Message};
 use serde::{Deserialize, Serialize};
 
-/// The number of the directory itself, which has no entry.
+use crate::attributes::Attributes;
+
+/// The number of the directory itself, which has no entry, but a [`Root`](crate::Root).
 pub const ROOT: u64 = 0;
 /// No writer produces a larger record, so a damaged length cannot exhaust the memory.
 const MAX_RECORD_BYTES: usize = 2 << 20;
@@ -19,6 +21,8 @@ pub enum Kind {
     Directory = 1,
     /// A symbolic link.
     Link = 2,
+    /// A named pipe. It needs format 3.
+    Fifo = 3,
 }
 
 /// A name in a directory. Since it is no path, renaming a directory changes only that directory's entry.
@@ -32,7 +36,7 @@ pub struct Name {
     pub name: Vec<u8>,
 }
 
-/// What is stored about a file, directory or link beside its contents.
+/// What is stored about a file of any kind beside its contents.
 #[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
 pub struct Entry {
     /// Its number.
@@ -44,7 +48,7 @@ pub struct Entry {
     /// A file with hard links has several.
     #[prost(message, repeated, tag = "3")]
     pub names: Vec<Name>,
-    /// The permission bits.
+    /// The permission bits, with the set-ID bits and the sticky bit.
     #[prost(uint32, tag = "4")]
     pub mode: u32,
     /// The owner.
@@ -53,7 +57,7 @@ pub struct Entry {
     /// The group.
     #[prost(uint32, tag = "6")]
     pub group: u32,
-    /// The time of a file's last change in nanoseconds since 1970, unless it is not kept.
+    /// The [time](Self::time) of a regular file.
     #[prost(sfixed64, optional, tag = "7")]
     pub modified_nanos: Option<i64>,
     /// The length of a file.
@@ -62,6 +66,38 @@ pub struct Entry {
     /// The target of a link.
     #[prost(bytes = "vec", tag = "9")]
     pub target: Vec<u8>,
+    /// The time of any other kind. Version 0.5.0 skips this field. With the other one, it would fail at another user's directory.
+    #[prost(sfixed64, optional, tag = "10")]
+    pub other_modified_nanos: Option<i64>,
+    /// Its extended attributes. A version before 0.6.0 has not read them, so the file then keeps those that it has.
+    #[prost(message, optional, tag = "11")]
+    pub attributes: Option<Attributes>,
+}
+
+impl Entry {
+    /// The time of its last change in nanoseconds since 1970, unless it is not known.
+    #[must_use]
+    pub fn time(&self) -> Option<i64> {
+        self.modified_nanos.or(self.other_modified_nanos)
+    }
+
+    /// The same entry with this [time](Self::time).
+    #[must_use]
+    pub fn with_time(self, nanos: Option<i64>) -> Self {
+        let (modified_nanos, other_modified_nanos) =
+            if self.kind() == Kind::File { (nanos, None) } else { (None, nanos) };
+        Self { modified_nanos, other_modified_nanos, ..self }
+    }
+
+    /// Whether a reader of format 2 would lose or misread more than a time.
+    pub(crate) fn needs_format_3(&self) -> bool {
+        let is_lost = match self.kind() {
+            Kind::File => self.mode > 0o777,
+            Kind::Fifo => true,
+            Kind::Directory | Kind::Link => false,
+        };
+        is_lost || self.attributes.as_ref().is_some_and(|attributes| !attributes.is_empty())
+    }
 }
 
 /// New bytes within one chunk.

@@ -1,5 +1,7 @@
 //! The layout against a keyspace in memory: after every transaction, the keys are the previous cut or the next one.
 
+mod format_3;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -252,8 +254,11 @@ fn fixture(text: &str) -> Keyspace {
 }
 
 #[test]
-fn a_missing_or_changed_key_of_either_format_is_noticed() {
-    for keyspace in [include_str!("legacy/format-1.txt"), include_str!("format-2.txt")].map(fixture) {
+fn a_missing_or_changed_key_of_any_format_is_noticed() {
+    for keyspace in
+        [include_str!("legacy/format-1.txt"), include_str!("format-2.txt"), include_str!("format-3.txt")]
+            .map(fixture)
+    {
         for key in keyspace.keys().filter(|key| **key != keys().versions()) {
             let mut damaged = keyspace.clone();
             let value = damaged.remove(key).unwrap();
@@ -266,7 +271,7 @@ fn a_missing_or_changed_key_of_either_format_is_noticed() {
             }
         }
     }
-    assert_eq!(state(&[(keys().head(), br#"{"format": 3}"#.to_vec())].into()), Err(LoadError::Newer(3)));
+    assert_eq!(state(&[(keys().head(), br#"{"format": 4}"#.to_vec())].into()), Err(LoadError::Newer(4)));
 }
 
 #[test]

@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
+use crate::attributes::Attributes;
 use crate::hashes::{Blocks, Hashes, Piece, trim};
-use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, Head, KEY_BYTES, Stored};
+use crate::layout::{BLOCK_BYTES, CHUNK_BYTES, ChunkId, FORMAT, FORMAT_2, Head, KEY_BYTES, Stored};
 use crate::record::Entry;
+use crate::root::Root;
 use crate::table::{Extent, Table};
 
 /// The number of files, directories and links.
@@ -22,6 +24,10 @@ pub const MAX_COUNT: u64 = 1_250_000;
 pub const MAX_SIZE: u64 = 1 << 40;
 /// The names of one file. Its entry must fit into a transaction.
 pub const MAX_LINKS: usize = 2000;
+/// The names and values of one file's extended attributes. Linux allows 64 KiB for a value. The entry must still fit into a transaction.
+const MAX_ATTRIBUTE_BYTES: usize = 128 << 10;
+/// The same for the directory itself, whose attributes are written with every head.
+const MAX_ROOT_ATTRIBUTE_BYTES: usize = 4 << 10;
 /// The log may take a quarter of the files' size, or this much.
 const MIN_LOG_BYTES: u64 = 16 << 20;
 /// What a record counts toward that beside its size, which bounds the number of keys.
@@ -47,6 +53,16 @@ pub enum LimitError {
     /// See [`MAX_SIZE`] and [`MAX_LINKS`].
     #[error("{0:?} is longer than 1 TiB, or has over {MAX_LINKS} hard links: remove or ignore it")]
     File(PathBuf),
+    /// A file has too many extended attributes, or too large ones.
+    #[error("the extended attributes of {path:?} take {bytes} bytes, over the limit of {limit}: remove some")]
+    Attributes {
+        /// The file.
+        path: PathBuf,
+        /// The size of their names and values.
+        bytes: usize,
+        /// What this file may have.
+        limit: usize,
+    },
     /// A full quota would also stop the election, so it is not even tried.
     #[error(
         "the stored files and their changes need {} MiB and other elections have {} MiB, together over nine tenths of the quota of {} MiB: \
@@ -61,6 +77,21 @@ pub enum LimitError {
         /// The cluster's quota.
         quota: u64,
     },
+}
+
+impl LimitError {
+    /// Checks the extended attributes of the file at this path.
+    ///
+    /// # Errors
+    /// If they are too large.
+    pub fn check_attributes(path: &Path, attributes: Option<&Attributes>) -> Result<(), Self> {
+        Self::check_size(path, attributes, MAX_ATTRIBUTE_BYTES)
+    }
+
+    fn check_size(path: &Path, attributes: Option<&Attributes>, limit: usize) -> Result<(), Self> {
+        let bytes = attributes.map_or(0, Attributes::bytes);
+        if bytes <= limit { Ok(()) } else { Err(Self::Attributes { path: path.to_owned(), bytes, limit }) }
+    }
 }
 
 /// Keeps the staged bytes until they are stored.
@@ -116,6 +147,10 @@ pub struct Tree {
     pub(crate) next_file: u64,
     /// The latest entries, stored or staged.
     pub(crate) entries: Table<u64, Entry>,
+    /// How many of them need format 3.
+    pub(crate) format_3_entries: u64,
+    /// The directory itself, stored or staged.
+    pub(crate) root: Root,
     pub(crate) chunks: Table<ChunkId, Chunk>,
     /// Those of the latest contents, stored or staged.
     pub(crate) hashes: Hashes,
@@ -158,7 +193,7 @@ impl Tree {
     /// Forgets what is stored, so that the next cut begins a generation. The caller must stage all contents again.
     pub fn restart(&mut self) {
         let old = std::mem::take(self);
-        *self = Self { next_file: old.next_file, ..Self::after(old.head) };
+        *self = Self { next_file: old.next_file, root: old.root, ..Self::after(old.head) };
         for entry in old.entries.values() {
             self.set_entry(entry);
         }
@@ -179,13 +214,29 @@ impl Tree {
     /// Whether there is something to store. The first cut of a generation is stored even if it is empty.
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        !self.staged.is_empty() || !self.removed.is_empty() || self.is_new()
+        !self.staged.is_empty() || !self.removed.is_empty() || self.root != self.head.root || self.is_new()
     }
 
     /// The latest entries, by their numbers.
     #[must_use]
     pub const fn entries(&self) -> &Table<u64, Entry> {
         &self.entries
+    }
+
+    /// What is stored or staged about the directory itself.
+    #[must_use]
+    pub const fn root(&self) -> &Root {
+        &self.root
+    }
+
+    /// Stages that.
+    ///
+    /// # Errors
+    /// If its extended attributes are too large.
+    pub fn set_root(&mut self, root: Root) -> Result<(), LimitError> {
+        LimitError::check_size(Path::new("."), root.attributes.as_ref(), MAX_ROOT_ATTRIBUTE_BYTES)?;
+        self.root = root;
+        Ok(())
     }
 
     /// The size of the latest files, without their blocks of zeros.
@@ -251,7 +302,7 @@ impl Tree {
 
     /// Removes a file, or an empty directory.
     pub fn remove(&mut self, file: u64) {
-        self.bytes -= self.entries.remove(&file).map_or(0, |old| old.size);
+        self.take_entry(file);
         while self.hashes.clear_first(ChunkId::all_of(file)).is_some() {}
         while self.staged.pop_first_in(ChunkId::all_of(file)).is_some() {}
         self.removed.insert(file, ());
@@ -352,7 +403,27 @@ impl Tree {
 
     pub(crate) fn put_entry(&mut self, entry: Entry) {
         self.bytes += entry.size;
-        self.bytes -= self.entries.insert(entry.file, entry).map_or(0, |old| old.size);
+        self.format_3_entries += u64::from(entry.needs_format_3());
+        if let Some(old) = self.entries.insert(entry.file, entry) {
+            self.discount(&old);
+        }
+    }
+
+    pub(crate) fn take_entry(&mut self, file: u64) {
+        if let Some(old) = self.entries.remove(&file) {
+            self.discount(&old);
+        }
+    }
+
+    /// The earliest format that has all of the latest state.
+    pub(crate) fn format(&self) -> u32 {
+        let has_attributes = self.root.attributes.as_ref().is_some_and(|attributes| !attributes.is_empty());
+        if has_attributes || self.format_3_entries > 0 { FORMAT } else { FORMAT_2 }
+    }
+
+    fn discount(&mut self, old: &Entry) {
+        self.bytes -= old.size;
+        self.format_3_entries -= u64::from(old.needs_format_3());
     }
 
     fn change_staged(&mut self, id: ChunkId, change: impl FnOnce(&mut Staged)) {

@@ -5,6 +5,7 @@
 //! No stored name is used as a path before the state has been verified.
 
 mod calls;
+mod describe;
 mod place;
 mod update;
 
@@ -23,6 +24,7 @@ use outrigger_files::{
     BLOCK_BYTES, ChunkId, Entry, Extent, Hashes, Inode, Kind, Loaded, Loader, Patch, Piece, Spool as _, Table,
 };
 use outrigger_settings::files::Ignore;
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 pub(crate) use self::place::Placement;
 
@@ -87,14 +89,34 @@ impl Staging {
     /// Turns the directory, which was empty, into an export of the state. Each database becomes one file.
     ///
     /// # Errors
-    /// If the disk fails.
-    pub fn export(mut self, root: &Path, loaded: &mut Loaded) -> Result<(), DirectoryError> {
+    /// If the disk fails, or it `sets_attributes` and one cannot be set.
+    pub fn export(
+        mut self,
+        root: &Path,
+        loaded: &mut Loaded,
+        sets_attributes: bool,
+    ) -> Result<(), DirectoryError> {
         let scope = Scope::new(root, Ignore::default()).map_err(DirectoryError::io(root))?;
         self.complete(loaded, true)?;
-        Placement::new(&scope, &self, loaded, None).place_all()?;
+        let mut placement = Placement::new(&scope, &self, loaded, None);
+        placement.sets_attributes = sets_attributes;
+        placement.place_all()?;
         drop(self);
         fs::remove_dir(root.join(OWN)).map_err(DirectoryError::io(root))?;
-        sqlite::recover_all(root, &sqlite::companions(&loaded.names))
+        let companions = sqlite::companions(&loaded.names);
+        sqlite::recover_all(root, &companions)?;
+        // Both steps have removed names, and so changed the times of their directories.
+        let mut times = vec![(root.to_owned(), loaded.tree.root().modified_nanos)];
+        let parents: HashSet<&Path> = companions.iter().filter_map(|path| path.parent()).collect();
+        for (path, file) in loaded.names.walk().take_while(|_| !parents.is_empty()) {
+            if parents.contains(path.as_path()) {
+                times
+                    .push((root.join(path), loaded.tree.entries().get(&file).and_then(|entry| entry.time())));
+            }
+        }
+        times.into_iter().try_for_each(|(path, time)| {
+            time.map_or(Ok(()), |time| calls::set_time(&path, time)).map_err(DirectoryError::io(&path))
+        })
     }
 
     /// Links those files of an unverified directory that may have the right contents. They are looked for at their latest paths, and
@@ -157,6 +179,7 @@ impl Staging {
                 Kind::File if path.symlink_metadata().is_ok_and(|found| found.len() == entry.size) => {}
                 Kind::File => self.open(entry.file)?.set_len(entry.size)?,
                 Kind::Link => symlink(OsStr::from_bytes(&entry.target), path)?,
+                Kind::Fifo => mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?,
                 Kind::Directory => {}
             }
         }

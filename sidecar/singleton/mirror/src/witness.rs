@@ -21,7 +21,7 @@ const HEAR_EVERY: usize = 1024;
 pub(crate) enum Own {
     /// It has made or removed a name.
     Name,
-    /// It has set a mode, an owner or times.
+    /// It has set a mode, an owner, times or an extended attribute.
     Status,
 }
 

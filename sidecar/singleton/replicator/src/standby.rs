@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use outrigger_files::{FORMAT, Head, Position};
+use outrigger_files::{Head, Position};
 use outrigger_mirror::Mirror;
 
 use crate::candidate::Files;
@@ -120,7 +120,7 @@ impl<'a, K: Keyspace> Standby<'a, K> {
         };
         let stored = Position { cluster: moment.cluster, origin: head.origin, cut: head.cut };
         files.directory.remember(|known| known.after_seeing(stored))?;
-        if head.format != FORMAT || head.cut == 0 {
+        if !head.has_generation() || head.cut == 0 {
             return Ok(false);
         }
         if !files.succession.lock().is_cleared && Instant::now() >= self.retry_at {

@@ -1,12 +1,12 @@
 //! Tar archives, in which files pass through `kubectl exec`, and the temporary directories for them.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_files::{Entry, Loaded};
+use outrigger_files::{Entry, Loaded, Root};
 use outrigger_text::PathError;
 use tempfile::TempDir;
 
@@ -16,6 +16,7 @@ use crate::error::TransferError;
 const SCRATCH_PREFIX: &str = ".outrigger-files-";
 /// BusyBox cannot unpack a sparse file, so smaller holes are written as zeros.
 const MIN_HOLE_BYTES: u64 = 16 << 20;
+const MODE_BITS: u32 = 0o7777;
 
 /// In the container of a sidecar or an archiver, only the volume is writable.
 pub(super) fn work_directory() -> Result<Scratch, TransferError> {
@@ -61,10 +62,21 @@ pub(super) fn refuse_terminal(stream: &impl IsTerminal, remedy: &'static str) ->
     if stream.is_terminal() { Err(TransferError::Terminal(remedy)) } else { Ok(()) }
 }
 
-/// Writes the directory of an export to standard output. The owners are the stored ones, which only root could have given the files.
+/// Writes the directory of an export to standard output. The owners, modes and extended attributes are the stored ones, which only
+/// root could have given all files.
 pub(super) fn pack(directory: &Path, loaded: &Loaded) -> io::Result<()> {
     let mut archive = tar::Builder::new(io::BufWriter::new(io::stdout().lock()));
-    archive.append_dir(".", directory)?;
+    let (Root { mode, user, group, attributes, .. }, top) =
+        (loaded.tree.root().clone(), directory.metadata()?);
+    let root = Entry {
+        mode: mode.unwrap_or(top.mode() & MODE_BITS),
+        user: user.unwrap_or(top.uid()),
+        group: group.unwrap_or(top.gid()),
+        attributes,
+        ..Entry::default()
+    };
+    pax::append(&mut archive, &top, &root)?;
+    archive.append_data(&mut header_of(&top, &root), ".", io::empty())?;
     let mut first_names = HashMap::new();
     for (name, file) in loaded.names.walk() {
         let path = directory.join(&name);
@@ -73,37 +85,42 @@ pub(super) fn pack(directory: &Path, loaded: &Loaded) -> io::Result<()> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             found => found?,
         };
-        let Some(Entry { user, group, .. }) = loaded.tree.entries().get(&file) else { continue };
-        let mut header = tar::Header::new_gnu();
-        header.set_metadata(&metadata);
-        header.set_uid(user.into());
-        header.set_gid(group.into());
-        // The library writes an earlier time in a way that GNU tar refuses.
-        header.set_mtime(metadata.mtime().max(0).cast_unsigned());
+        let Some(entry) = loaded.tree.entries().get(&file) else { continue };
+        let mut header = header_of(&metadata, &entry);
         if let Some(first) = first_names.get(&file) {
             header.set_entry_type(tar::EntryType::Link);
             header.set_size(0);
             archive.append_link(&mut header, &name, first)?;
             continue;
         }
-        if metadata.is_dir() {
-            archive.append_data(&mut header, &name, io::empty())?;
-        } else if metadata.is_symlink() {
+        pax::append(&mut archive, &metadata, &entry)?;
+        let holes = metadata.len().saturating_sub(metadata.blocks() * 512);
+        if metadata.is_symlink() {
             append_symlink(&mut archive, header, &name, &path.read_link()?)?;
+        } else if !metadata.is_file() {
+            archive.append_data(&mut header, &name, io::empty())?;
+        } else if holes < MIN_HOLE_BYTES || metadata.mode() & MODE_BITS != entry.mode {
+            archive.append_data(&mut header, &name, File::open(&path)?)?;
         } else {
-            pax::append(&mut archive, &metadata, user, group)?;
-            if metadata.len().saturating_sub(metadata.blocks() * 512) < MIN_HOLE_BYTES {
-                archive.append_data(&mut header, &name, File::open(&path)?)?;
-            } else {
-                // The library writes its own header for a sparse file, whose owner the records replace.
-                archive.append_path_with_name(&path, &name)?;
-            }
+            // The library writes its own header for a sparse file. The records replace its owner, but cannot replace its mode.
+            archive.append_path_with_name(&path, &name)?;
         }
-        if metadata.nlink() > 1 {
+        if metadata.nlink() > 1 && !metadata.is_dir() {
             first_names.insert(file, name);
         }
     }
     archive.into_inner()?.flush()
+}
+
+fn header_of(metadata: &Metadata, entry: &Entry) -> tar::Header {
+    let mut header = tar::Header::new_gnu();
+    header.set_metadata(metadata);
+    header.set_mode(entry.mode);
+    header.set_uid(entry.user.into());
+    header.set_gid(entry.group.into());
+    // The library writes an earlier time in a way that GNU tar refuses.
+    header.set_mtime(metadata.mtime().max(0).cast_unsigned());
+    header
 }
 
 /// The library would normalize a target that fits into the header.

@@ -50,8 +50,9 @@ impl<'a> Export<'a> {
         if head.cut == 0 {
             return Err(failed(FilesError::NothingStored(election.to_owned())));
         }
-        staging.export(draft.path(), &mut loaded).map_err(failed)?;
-        if to.as_os_str() == "-" {
+        let is_archive = to.as_os_str() == "-";
+        staging.export(draft.path(), &mut loaded, !is_archive).map_err(failed)?;
+        if is_archive {
             archive::pack(draft.path(), &loaded).map_err(TransferError::Output)?;
         } else {
             // An empty directory keeps its mode. A new one is private, because the files may include keys.

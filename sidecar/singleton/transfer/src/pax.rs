@@ -1,6 +1,10 @@
-//! The records of a PAX header that the tar library does not apply: exact times, and sparse files.
+//! The records of a PAX header that the tar library does not apply: exact times, extended attributes and sparse files.
 //!
 //! GNU tar's manual describes the versions 0.0, 0.1 and 1.0 of sparse files, under "Storing Sparse Files". bsdtar writes 1.0 by default.
+
+mod acl;
+mod attributes;
+mod tap;
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
@@ -9,6 +13,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use outrigger_files::{Attribute, Attributes, Entry};
+
+pub(crate) use self::tap::Tap;
 
 const NANOS: i128 = 1_000_000_000;
 const SPARSE: &str = "GNU.sparse.";
@@ -19,27 +27,41 @@ const MAX_LINE_BYTES: u64 = 21;
 
 /// The keys and values of one entry, in their order. Version 0.0 repeats keys.
 #[derive(Debug, Default)]
-pub(super) struct Records(Vec<(String, Vec<u8>)>);
+pub(super) struct Records(Vec<(Vec<u8>, Vec<u8>)>);
 
 impl Records {
-    pub(super) fn of(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Self> {
+    /// `header` is the entry's PAX header, from the [`Tap`].
+    pub(super) fn of(entry: &mut tar::Entry<'_, impl Read>, mut header: &[u8]) -> io::Result<Self> {
         let name = entry.path()?.into_owned();
-        let mut records: Vec<(String, Vec<u8>)> = Vec::new();
-        for record in entry.pax_extensions()?.into_iter().flatten() {
-            match record {
-                Ok(record) => {
-                    records.push((record.key().unwrap_or_default().to_owned(), record.value_bytes().to_vec()))
-                }
-                // The library cannot read a value with a newline. Extended attributes come last, and are not stored.
-                Err(_) if records.iter().any(|(key, _)| key.contains(".xattr.")) => {}
-                Err(_) => {
-                    return Err(io::Error::other(format!(
-                        "{name:?} has a newline in its name or attributes: create the archive with --format=gnutar (bsdtar) or --format=gnu"
-                    )));
-                }
+        let mut records = Self::default();
+        while header.first().is_some_and(|byte| *byte != 0) {
+            let invalid = || {
+                io::Error::other(format!("the PAX header of {name:?} is damaged: create the archive again"))
+            };
+            records.0.push(take_record(&mut header).ok_or_else(invalid)?);
+        }
+        // The library splits the header into lines. It looks for a name in all of them, and for the size up to the first bad one.
+        for key in ["path", "linkpath", "size"] {
+            let lines = entry.pax_extensions()?.into_iter().flatten();
+            let mut read = lines.take_while(|line| key != "size" || line.is_ok()).flatten();
+            if read.find(|line| line.key_bytes() == key.as_bytes()).map(|line| line.value_bytes())
+                != records.get(key)
+            {
+                return Err(io::Error::other(format!(
+                    "{name:?} has a newline in its name or attributes: import the directory itself, or create the archive with \
+                     --format=gnutar (bsdtar) or --format=gnu, which leave out extended attributes"
+                )));
             }
         }
-        Ok(Self(records))
+        Ok(records)
+    }
+
+    /// The owner and the group. The library misses their records if an earlier one has a newline.
+    pub(super) fn owner(&self, header: &tar::Header) -> io::Result<[u64; 2]> {
+        Ok([
+            self.get("uid").map_or_else(|| header.uid(), number)?,
+            self.get("gid").map_or_else(|| header.gid(), number)?,
+        ])
     }
 
     /// The time of the last change, with the fraction of a second if the archive has it.
@@ -64,7 +86,7 @@ impl Records {
     }
 
     pub(super) fn is_sparse(&self) -> bool {
-        self.0.iter().any(|(key, _)| key.starts_with(SPARSE))
+        self.0.iter().any(|(key, _)| key.starts_with(SPARSE.as_bytes()))
     }
 
     /// The real name of a sparse file. Its entry has a made-up one.
@@ -100,7 +122,8 @@ impl Records {
     fn map(&self, contents: &mut impl BufRead) -> io::Result<Vec<u64>> {
         match (self.sparse("major").unwrap_or(b"0"), self.sparse("minor"), self.sparse("map")) {
             (b"0", _, None) => {
-                let is_bound = |key: &str| matches!(key.strip_prefix(SPARSE), Some("offset" | "numbytes"));
+                let is_bound =
+                    |key: &[u8]| matches!(key.strip_prefix(SPARSE.as_bytes()), Some(b"offset" | b"numbytes"));
                 self.0.iter().filter(|(key, _)| is_bound(key)).map(|(_, value)| number(value)).collect()
             }
             (b"0", _, Some(map)) => map.split(|byte| *byte == b',').map(number).collect(),
@@ -116,30 +139,46 @@ impl Records {
     }
 
     fn get(&self, key: &str) -> Option<&[u8]> {
-        self.0.iter().rfind(|(found, _)| found == key).map(|(_, value)| value.as_slice())
+        self.0.iter().rfind(|(found, _)| found == key.as_bytes()).map(|(_, value)| value.as_slice())
     }
 }
 
-/// Appends the PAX header for a file, with its exact time and this owner.
+/// Appends the PAX header for a file, with its exact time, and with the owner and the extended attributes of its entry.
 pub(super) fn append(
     archive: &mut tar::Builder<impl Write>,
     metadata: &Metadata,
-    user: u32,
-    group: u32,
+    entry: &Entry,
 ) -> io::Result<()> {
     let nanos = i128::from(metadata.mtime()) * NANOS + i128::from(metadata.mtime_nsec());
     let sign = if nanos < 0 { "-" } else { "" };
-    let time = format!("mtime={sign}{}.{:09}", nanos.abs() / NANOS, nanos.abs() % NANOS);
-    // A record begins with its whole length, which has two digits here, unless it is at most 9.
-    let record = |text: String| format!("{} {text}\n", text.len() + if text.len() <= 6 { 3 } else { 4 });
-    let records = [time, format!("uid={user}"), format!("gid={group}")].map(record).concat();
+    let time = format!("{sign}{}.{:09}", nanos.abs() / NANOS, nanos.abs() % NANOS);
+    let numbers = [("mtime", time), ("uid", entry.user.to_string()), ("gid", entry.group.to_string())];
+    let mut records = numbers.map(|(key, value)| record(key.as_bytes(), value.as_bytes())).concat();
+    for Attribute { name, value } in entry.attributes.iter().flat_map(Attributes::iter) {
+        records.append(&mut record(&attributes::key_of(name), value));
+    }
     // The library's own PAX header has no name, which BusyBox takes for the end of the archive.
     let mut header = tar::Header::new_ustar();
     header.set_metadata(metadata);
     header.set_entry_type(tar::EntryType::XHeader);
     header.set_mtime(0);
     header.set_size(records.len() as u64);
-    archive.append_data(&mut header, "PaxHeader", records.as_bytes())
+    archive.append_data(&mut header, "PaxHeader", records.as_slice())
+}
+
+/// A record is `LENGTH KEY=VALUE` and a newline. The length includes its own digits.
+fn record(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let rest = [b" ", key, b"=", value, b"\n"].concat();
+    let with_digits_of = |length: usize| rest.len() + length.to_string().len();
+    [with_digits_of(with_digits_of(rest.len())).to_string().as_bytes(), &rest].concat()
+}
+
+fn take_record(header: &mut &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let digits = header.iter().position(|byte| *byte == b' ')?;
+    let length = usize::try_from(number(header.get(..digits)?).ok()?).ok()?;
+    let text = header.split_off(..length)?.get(digits + 1..)?.strip_suffix(b"\n")?;
+    let mut parts = text.splitn(2, |byte| *byte == b'=');
+    Some((parts.next()?.to_vec(), parts.next()?.to_vec()))
 }
 
 /// In version 1.0, the contents begin with the number of regions and their bounds, one a line, padded to whole blocks.

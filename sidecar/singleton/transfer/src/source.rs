@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use outrigger_capture::{Capture, CaptureError, sqlite, swap_within};
-use outrigger_files::Entry;
+use outrigger_files::{Entry, Kind, LimitError, Root};
 use outrigger_settings::files::Ignore;
 use outrigger_text::PathError;
 
@@ -46,11 +46,26 @@ pub(super) fn read(args: &ImportOptions, scratch: &Path) -> Result<Capture, Tran
         if !args.allow_outside_links && leads_out(&path, target) {
             return Err(TransferError::OutsideLink { path, target: target.to_owned() });
         }
-        if let Some(Access { user, group, mode, has_entry: _ }) = listing.get(&components(&root.join(path))) {
-            tree.set_entry(Entry { user, group, mode, ..entry });
+        if let Some(access) = listing.get(&components(&root.join(&path))) {
+            tree.set_entry(described(entry, access, path)?);
         }
     }
+    if !listing.is_empty() {
+        let Access { modified_nanos, attributes, .. } = listing.get(&components(&root)).unwrap_or_default();
+        tree.set_root(Root::imported(modified_nanos, &attributes)).map_err(failed)?;
+    }
     Ok(capture)
+}
+
+/// Gives the entry of an unpacked file what the archive says about it. A regular file has its time already.
+fn described(entry: Entry, access: Access, path: PathBuf) -> Result<Entry, TransferError> {
+    let Access { user, group, mode, modified_nanos, attributes, is_device, has_entry: _ } = access;
+    if is_device {
+        return Err(failed(CaptureError::Device(path)));
+    }
+    LimitError::check_attributes(&path, Some(&attributes)).map_err(failed)?;
+    let time = modified_nanos.filter(|_| entry.kind() != Kind::File).or(entry.time());
+    Ok(Entry { user, group, mode, attributes: Some(attributes), ..entry }.with_time(time))
 }
 
 /// Whether a link at this path leaves the directory on the way to its target. Any other entry has an empty target.

@@ -1,7 +1,7 @@
 //! Unpacks a tar archive for an import. What it cannot reproduce exactly, it refuses.
 //!
-//! Only root can create another user's file, and the import must be able to read all of them. So the owners and modes are recorded
-//! instead of being set.
+//! Only root can create another user's file, and the import must be able to read all of them. So the owners, modes and extended
+//! attributes are recorded instead of being set.
 
 use std::ffi::OsStr;
 use std::ffi::OsString;
@@ -10,14 +10,16 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
-use outrigger_files::{MAX_COUNT, Table};
+use outrigger_files::{Attributes, MAX_COUNT, Table};
 use outrigger_settings::files::MAX_BYTES;
 use outrigger_text::error_chain;
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 use serde::{Deserialize, Serialize};
 use tar::{EntryType, Header};
 
-use super::pax::Records;
+use super::pax::{Records, Tap};
 
 const BLOCK_BYTES: u64 = 512;
 const GZIP: &[u8] = b"\x1f\x8b";
@@ -35,23 +37,30 @@ const UNREADABLE: [(&[u8], &str); 11] = [
     (b"Rar!\x1a\x07", "a RAR archive: unpack it, and archive the files with `tar c -C DIR .`"),
     (b"\xff\xfe", "UTF-16 text, as PowerShell's > writes it: create it again from another shell"),
 ];
-const FILE_TYPES: [EntryType; 6] = [
+const FILE_TYPES: [EntryType; 9] = [
     EntryType::Regular,
     EntryType::Continuous,
     EntryType::GNUSparse,
     EntryType::Directory,
     EntryType::Link,
     EntryType::Symlink,
+    EntryType::Fifo,
+    EntryType::Block,
+    EntryType::Char,
 ];
 /// The first bytes of an AppleDouble file (RFC 1740).
 const APPLE_DOUBLE: [u8; 4] = [0, 5, 0x16, 7];
 
 /// What the archive says about a path, and the unpacked file does not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Access {
     pub(super) user: u32,
     pub(super) group: u32,
     pub(super) mode: u32,
+    pub(super) modified_nanos: Option<i64>,
+    pub(super) attributes: Attributes,
+    /// An empty file stands in for it, so that the import is refused only if no pattern ignores it.
+    pub(super) is_device: bool,
     /// Otherwise it is a directory that only the paths of other entries imply.
     pub(super) has_entry: bool,
 }
@@ -66,10 +75,12 @@ pub(super) fn components(path: &Path) -> Vec<OsString> {
 
 /// Unpacks an archive, which may be compressed with gzip. It fails unless the whole archive has arrived.
 pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<Listing> {
-    let mut archive = tar::Archive::new(decompress(input)?);
+    let tap = Tap::default();
+    let mut archive = tar::Archive::new(tap.reader(decompress(input)?));
     let mut unpacker = Unpacker { directory, listing: Listing::default(), previous: PathBuf::new() };
     let mut bytes = 0_u64;
-    for (count, entry) in (0..).zip(archive.entries()?) {
+    let mut entries = archive.entries()?;
+    for (count, (entry, header)) in (0..).zip(std::iter::from_fn(|| tap.next(&mut entries))) {
         let mut entry = entry.map_err(|error| damaged(&error))?;
         let is_sparse = entry.header().entry_type().is_gnu_sparse();
         bytes = bytes.saturating_add(if is_sparse { entry.header().entry_size()? } else { entry.size() });
@@ -77,7 +88,8 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> io::Result<Listing> 
         if bytes > 2 * MAX_BYTES || count > 4 * MAX_COUNT {
             return Err(io::Error::other("it is far over the limit of 25 GiB and 1,250,000 files"));
         }
-        unpacker.take(&mut entry)?;
+        unpacker.take(&mut entry, &header)?;
+        io::copy(&mut entry, &mut io::sink()).map_err(|error| damaged(&error))?;
     }
     check_end(archive.into_inner()).map(|()| unpacker.listing)
 }
@@ -97,12 +109,9 @@ struct Unpacker<'a> {
 }
 
 impl Unpacker<'_> {
-    fn take(&mut self, entry: &mut tar::Entry<'_, impl Read>) -> io::Result<()> {
+    fn take(&mut self, entry: &mut tar::Entry<'_, impl Read>, pax_header: &[u8]) -> io::Result<()> {
         let kind = entry.header().entry_type();
-        // These have no contents.
-        if kind.is_pax_global_extensions()
-            || matches!(kind, EntryType::Fifo | EntryType::Block | EntryType::Char)
-        {
+        if kind.is_pax_global_extensions() {
             return Ok(());
         }
         if !FILE_TYPES.contains(&kind) {
@@ -112,17 +121,24 @@ impl Unpacker<'_> {
                 char::from(kind.as_byte())
             )));
         }
-        let records = Records::of(entry)?;
+        let records = Records::of(entry, pax_header)?;
         if records.is_incremental() {
             return Err(io::Error::other(
                 "it is incremental, so it may lack files: unpack all its levels, and archive the result with `tar c -C DIR .`",
             ));
         }
         let path = relative(&records.sparse_name().map_or_else(|| entry.path(), |name| Ok(name.into()))?)?;
-        let access = access(entry.header())?;
+        let is_directory = kind.is_dir() || (kind.is_file() && entry.path_bytes().ends_with(b"/"));
+        let mut access =
+            access(entry.header(), &records, if is_directory { EntryType::Directory } else { kind })
+                .map_err(|error| io::Error::other(format!("{path:?} cannot be imported, because {error}")))?;
+        // Only the entry of a file's first name is sure to describe all of it.
+        if let Some(first) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
+            access = self.listing.get(&components(&relative(&first)?)).unwrap_or(access);
+        }
         self.drop_apple_double(&path, entry.header())?;
-        let to = self.create_parents(&path, access)?;
-        if kind.is_dir() || (kind.is_file() && entry.path_bytes().ends_with(b"/")) {
+        let to = self.create_parents(&path, &access)?;
+        if is_directory {
             create_directory(&to, &path)?;
         } else {
             // `tar --append` adds a later version of a file.
@@ -154,6 +170,10 @@ impl Unpacker<'_> {
             return fs::hard_link(self.directory.join(first), to);
         } else if kind.is_symlink() {
             return entry.unpack(to).map(drop);
+        } else if kind.is_fifo() {
+            return Ok(mknodat(CWD, to, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?);
+        } else if matches!(kind, EntryType::Block | EntryType::Char) {
+            return File::create_new(to).map(drop);
         }
         if records.is_sparse() {
             records.expand(entry.by_ref(), &File::create_new(to)?)?;
@@ -165,13 +185,14 @@ impl Unpacker<'_> {
     }
 
     /// Returns where the path is unpacked. A directory without an entry gets the owner of the first entry in it.
-    fn create_parents(&mut self, path: &Path, access: Access) -> io::Result<PathBuf> {
+    fn create_parents(&mut self, path: &Path, &Access { user, group, .. }: &Access) -> io::Result<PathBuf> {
         let mut parent = PathBuf::new();
         for name in path.parent().into_iter().flatten() {
             parent.push(name);
             create_directory(&self.directory.join(&parent), &parent)?;
             if !self.listing.contains_key(&components(&parent)) {
-                self.listing.insert(components(&parent), Access { mode: 0o755, has_entry: false, ..access });
+                self.listing
+                    .insert(components(&parent), Access { user, group, mode: 0o755, ..Access::default() });
             }
         }
         Ok(self.directory.join(path))
@@ -205,13 +226,20 @@ fn create_directory(to: &Path, path: &Path) -> io::Result<()> {
     }
 }
 
-fn access(header: &Header) -> io::Result<Access> {
+fn access(header: &Header, records: &Records, kind: EntryType) -> io::Result<Access> {
     let id =
         |id: u64| u32::try_from(id).map_err(|_| io::Error::other(format!("the owner {id} is too large")));
+    let ([user, group], mode) = (records.owner(header)?, header.mode()?);
+    let (attributes, permissions) = records.attributes(kind)?;
+    let nanos = |distance: Duration| i64::try_from(distance.as_nanos()).unwrap_or(i64::MAX);
+    let since = records.modified(header)?.duration_since(UNIX_EPOCH);
     Ok(Access {
-        user: id(header.uid()?)?,
-        group: id(header.gid()?)?,
-        mode: header.mode()? & 0o7777,
+        user: id(user)?,
+        group: id(group)?,
+        mode: (mode & 0o7000) | permissions.unwrap_or(mode & 0o777),
+        modified_nanos: Some(since.map_or_else(|before| -nanos(before.duration()), nanos)),
+        attributes,
+        is_device: matches!(kind, EntryType::Block | EntryType::Char),
         has_entry: true,
     })
 }

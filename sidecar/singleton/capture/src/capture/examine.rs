@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, MAX_LINKS, MAX_SIZE, Piece};
+use outrigger_files::{CHUNK_BYTES, Doubt, Entry, Kind, LimitError, Piece};
 use outrigger_settings::files::{Cause, MAX_BYTES};
 use rustix::fs::OFlags;
 
@@ -19,7 +19,7 @@ const AUDIT_BYTES: u64 = 4 << 20;
 
 /// A file that is where its names say.
 pub(super) struct Found {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     pub(super) handle: File,
     pub(super) metadata: Metadata,
 }
@@ -57,7 +57,10 @@ impl Capture {
             }
             Err(error) => Err(error),
         };
-        outcome.inspect_err(|_| drop(self.doubts.insert(file, Doubt::All(Cause::Unknown))))
+        outcome.inspect_err(|_| {
+            self.doubts.insert(file, Doubt::All(Cause::Unknown));
+            self.described.insert(file, ());
+        })
     }
 
     /// Stores the chunks whole that keep the log long. Returns whether there were any.
@@ -122,22 +125,16 @@ impl Capture {
         Ok(found)
     }
 
-    fn examine_other(&mut self, file: u64, found: &Found) -> Result<(), CaptureError> {
-        let mut entry = self.entry(file, found)?;
-        if found.metadata.is_symlink() {
-            let target = rustix::fs::readlinkat(&found.handle, "", Vec::new());
-            entry.target = target.map_err(CaptureError::io(&found.path))?.into_bytes();
-        }
-        self.tree.set_entry(entry);
-        Ok(())
-    }
-
     fn examine_file(&mut self, file: u64, found: &Found, mut doubt: Doubt) -> Result<bool, CaptureError> {
         let Found { path, handle, metadata } = found;
         let size = metadata.len();
-        let modified_nanos =
-            metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
-        let entry = Entry { size, modified_nanos: Some(modified_nanos), ..self.entry(file, found)? };
+        let (old, attributes) = self
+            .tree
+            .entries()
+            .get(&file)
+            .map(|old| ((old.size, old.modified_nanos), old.attributes))
+            .unzip();
+        let entry = Entry { size, ..self.entry(file, found, attributes.flatten())? };
         if metadata.nlink() > entry.names.len() as u64 {
             let is_new = self.monitor.lock().watcher.watch_linked(inode_of(metadata), handle);
             if is_new.map_err(CaptureError::watch(path))? {
@@ -148,7 +145,6 @@ impl Capture {
             self.watch_unnamed_writers(file, found);
             doubt.merge(Doubt::All(Cause::New));
         }
-        let old = self.tree.entries().get(&file).map(|old| (old.size, old.modified_nanos));
         self.rewrites.note_size(file, path, old.is_some_and(|(old_size, _)| size < old_size));
         let mut has_changed = false;
         match (doubt, old) {
@@ -219,21 +215,5 @@ impl Capture {
         let source = Source { handle: &found.handle, file, size };
         source.read(range, &mut self.buffer, stage).map_err(CaptureError::io(&found.path))?;
         Ok(has_changed)
-    }
-
-    fn entry(&self, file: u64, Found { path, metadata, .. }: &Found) -> Result<Entry, LimitError> {
-        let names = self.namespace.names.of_file(file);
-        if names.len() > MAX_LINKS || metadata.len() > MAX_SIZE {
-            return Err(LimitError::File(path.clone()));
-        }
-        Ok(Entry {
-            file,
-            kind: kind_of(metadata).unwrap_or(Kind::File).into(),
-            names,
-            mode: metadata.mode() & 0o7777,
-            user: metadata.uid(),
-            group: metadata.gid(),
-            ..Entry::default()
-        })
     }
 }

@@ -54,6 +54,8 @@ impl Capture {
             if is_settled && self.suspects.open.remove(&file) {
                 self.linked_in.insert(file, ());
             }
+            // Its writer may set an attribute through a name that was removed.
+            self.described.insert(file, ());
             has_changed |= self.examine(file, Doubt::All(cause))?;
         }
         // A file that was found without a writer may have had one since this round began. Its close has been queued then.

@@ -59,6 +59,7 @@ impl Loader {
     ) -> Self {
         let (since, first_new, log_start) = (tree.head.cut, tree.next_file, head.log_start);
         tree.next_file = head.next_file;
+        tree.root = head.root.clone();
         tree.head = head;
         tree.trim_log(log_start);
         let mut loader =

@@ -8,8 +8,14 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
-use outrigger_capture::Directory;
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, linkat, utimensat};
+use outrigger_capture::{Directory, read_attributes};
+use outrigger_files::Attributes;
+use rustix::fs::{
+    AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, XattrFlags, linkat, lremovexattr, lsetxattr, removexattr,
+    setxattr, utimensat,
+};
+
+const NANOS: i64 = 1_000_000_000;
 
 /// Creates the staging's directory. Returns the path for its files, and the handle that this path needs.
 ///
@@ -87,7 +93,24 @@ pub(super) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     Directory::on_file(path, |path| fs::set_permissions(path, Permissions::from_mode(mode)))
 }
 
-pub(super) fn set_time(file: &Path, last_modification: Timespec) -> io::Result<()> {
+pub(super) fn attributes(file: &Path) -> io::Result<Attributes> {
+    Directory::on_file(file, |path| read_attributes(path, path != file))
+}
+
+/// Without a value, it removes the attribute.
+pub(super) fn set_attribute(file: &Path, name: &[u8], value: Option<&[u8]>) -> io::Result<()> {
+    Directory::on_file(file, |path| {
+        Ok(match (value, path == file) {
+            (Some(value), true) => lsetxattr(path, name, value, XattrFlags::empty()),
+            (Some(value), false) => setxattr(path, name, value, XattrFlags::empty()),
+            (None, true) => lremovexattr(path, name),
+            (None, false) => removexattr(path, name),
+        }?)
+    })
+}
+
+pub(super) fn set_time(file: &Path, nanos: i64) -> io::Result<()> {
+    let last_modification = Timespec { tv_sec: nanos.div_euclid(NANOS), tv_nsec: nanos.rem_euclid(NANOS) };
     // Setting only one of the two times would cause the event of a write.
     let times = Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_NOW }, last_modification };
     Directory::on_file(file, |path| {

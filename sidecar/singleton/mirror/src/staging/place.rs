@@ -6,22 +6,19 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use outrigger_capture::{Directory, DirectoryError, Scope, inode_of};
 use outrigger_files::{CHUNK_BYTES, Entry, Kind, Loaded, Name, ROOT};
-use rustix::fs::Timespec;
 
 use super::{Staging, calls};
 use crate::witness::{Own, Witness};
 
-const NANOS: i64 = 1_000_000_000;
 /// What the owner needs to change a directory's contents.
-const OPEN_MODE: u32 = 0o700;
+pub(super) const OPEN_MODE: u32 = 0o700;
 /// How often the files are looked at again whose status may have been changed by another process.
 const MAX_DESCRIPTIONS: u32 = 2;
-const SET_GROUP: u32 = 0o2000;
 
 pub(crate) struct Placement<'a> {
     pub(super) scope: &'a Scope,
@@ -33,6 +30,8 @@ pub(crate) struct Placement<'a> {
     pub(crate) aside: Option<PathBuf>,
     /// The directories whose mode or time must be set after their contents.
     pub(super) undescribed: BTreeMap<PathBuf, u64>,
+    /// An archive takes the extended attributes from the entries, so its directory needs none.
+    pub(super) sets_attributes: bool,
 }
 
 impl<'a> Placement<'a> {
@@ -42,7 +41,15 @@ impl<'a> Placement<'a> {
         loaded: &'a Loaded,
         witness: Option<&'a mut Witness>,
     ) -> Self {
-        Self { scope, staging, loaded, witness, aside: None, undescribed: BTreeMap::new() }
+        Self {
+            scope,
+            staging,
+            loaded,
+            witness,
+            aside: None,
+            undescribed: BTreeMap::new(),
+            sets_attributes: true,
+        }
     }
 
     /// Assumes nothing about the directory. The staging has all files.
@@ -51,6 +58,11 @@ impl<'a> Placement<'a> {
         self.watch(Path::new(""), ROOT);
         self.remove_others(Path::new(""), Some(ROOT)).map_err(DirectoryError::io(root))?;
         for (path, file) in loaded.names.walk() {
+            while let Some(last) = self.undescribed.last_entry().filter(|last| !path.starts_with(last.key()))
+            {
+                let (complete, directory) = last.remove_entry();
+                self.describe_again(&complete, directory)?;
+            }
             let Some(entry) = loaded.tree.entries().get(&file) else { continue };
             if self.is_replaced_by_volume(&path, &entry) {
                 self.note_inexact();
@@ -65,6 +77,7 @@ impl<'a> Placement<'a> {
         for (relative, file) in std::mem::take(&mut self.undescribed).into_iter().rev() {
             self.describe_again(&relative, file)?;
         }
+        self.describe_root().map_err(DirectoryError::io(&self.scope.root))?;
         // Setting what is right already causes no event. The bound is for a file system that rounds times.
         for left in (0..=MAX_DESCRIPTIONS).rev() {
             let Some(witness) = &mut self.witness else { return Ok(()) };
@@ -127,6 +140,7 @@ impl<'a> Placement<'a> {
             Kind::File => {
                 existing.is_file() && existing.len() == entry.size && has_same_bytes(&path, &staged_path)
             }
+            Kind::Fifo => existing.file_type().is_fifo(),
             Kind::Link | Kind::Directory => Directory::on_name(&path, Path::read_link)
                 .is_ok_and(|it| it.as_os_str().as_bytes() == entry.target),
         };
@@ -161,12 +175,12 @@ impl<'a> Placement<'a> {
         self.open_up(relative);
         self.watch(relative, entry.file);
         self.remove_others(relative, Some(entry.file))?;
-        // Its mode could forbid writing to it, so its contents come first.
-        if entry.mode & OPEN_MODE != OPEN_MODE || entry.modified_nanos.is_some() {
-            self.undescribed.insert(relative.to_owned(), entry.file);
+        // Placing its contents changes its time, and its mode could forbid that.
+        self.undescribed.insert(relative.to_owned(), entry.file);
+        if entry.mode & OPEN_MODE != OPEN_MODE {
             return Ok(());
         }
-        self.describe(relative, entry, &Directory::status_of(&path)?)
+        self.describe(relative, &entry.clone().with_time(None), &Directory::status_of(&path)?)
     }
 
     /// A program can make a directory read-only. Returns its former mode if it has. If it is another user's, the next change reports that.
@@ -253,41 +267,6 @@ impl<'a> Placement<'a> {
         Ok(())
     }
 
-    /// Sets the time and the mode, and the owner if this process may, as `tar` does.
-    fn describe(&mut self, relative: &Path, entry: &Entry, found: &Metadata) -> io::Result<()> {
-        let time = entry.modified_nanos.map(|nanos| (nanos.div_euclid(NANOS), nanos.rem_euclid(NANOS)));
-        let time = time.filter(|time| *time != (found.mtime(), found.mtime_nsec()));
-        let mode = match entry.kind() {
-            Kind::Link => None,
-            Kind::Directory => Some(entry.mode),
-            // Whoever can write the keys must not be able to create a setuid program.
-            Kind::File => Some(entry.mode & 0o777),
-        };
-        let mode = mode.filter(|mode| *mode != found.mode() & 0o7777);
-        let path = self.scope.root.join(relative);
-        let dated =
-            time.map_or(Ok(()), |(tv_sec, tv_nsec)| calls::set_time(&path, Timespec { tv_sec, tv_nsec }));
-        let changed = dated.and(mode.map_or(Ok(()), |mode| calls::set_mode(&path, mode)));
-        let given = ((found.uid(), found.gid()) != (entry.user, entry.group))
-            .then(|| calls::set_owner(&path, entry.user, entry.group));
-        if time.is_some() || mode.is_some() || matches!(given, Some(Ok(()))) {
-            self.did(relative, Own::Status);
-        }
-        // A container runtime makes the directories that lead to a mount, and they stay its own.
-        let leads_to_mount =
-            || found.is_dir() && (self.scope.has_reserved_below(relative) || self.scope.is_pinned(relative));
-        match changed {
-            Err(error) if calls::is_denied(&error) && leads_to_mount() => return Ok(()),
-            changed => changed.map_err(calls::lacking("FOWNER"))?,
-        }
-        // A program that can become the stored user would find a file that is not its own.
-        if Directory::root_lacks("CHOWN") && !Directory::root_lacks("SETUID") && self.witness.is_some() {
-            given.unwrap_or(Ok(())).map_err(calls::lacking("CHOWN"))?;
-        }
-        mode.filter(|mode| mode & SET_GROUP != 0 && Directory::acts_as_owners())
-            .map_or(Ok(()), |mode| restore_set_group(&path, mode))
-    }
-
     pub(super) fn did(&mut self, relative: &Path, change: Own) {
         self.witness.iter_mut().for_each(|witness| witness.expect(relative, change, &self.loaded.names));
     }
@@ -299,15 +278,6 @@ impl<'a> Placement<'a> {
     fn watch(&mut self, relative: &Path, file: u64) {
         self.witness.iter_mut().for_each(|witness| witness.watch(relative, file));
     }
-}
-
-/// The kernel silently drops this bit for a caller outside the directory's group. Its owner, who is in that group, has it by now.
-fn restore_set_group(path: &Path, mode: u32) -> io::Result<()> {
-    let has_bit = || Directory::status_of(path).map(|found| found.mode() & SET_GROUP != 0);
-    if has_bit()? || calls::set_mode(path, mode).and_then(|()| has_bit())? {
-        return Ok(());
-    }
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, "its set-group-ID bit needs the capability FSETID"))
 }
 
 /// The files have the same length.

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outrigger_capture::{Directory, DirectoryError};
+use outrigger_capture::{Directory, DirectoryError, modified_nanos};
 use outrigger_files::{Entry, Kind, Loaded, Name};
 
 use super::{Placement, Staging, calls};
@@ -34,9 +34,8 @@ impl Staging {
                 return Err(DirectoryError::io(&path)(io::Error::other("it was replaced or linked")));
             }
             // A write through a memory mapping has no event, but it sets the time.
-            let time = found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec());
             let is_rounded = found.mtime_nsec() == 0;
-            if old.modified_nanos.is_some_and(|stored| stored != time && !is_rounded) {
+            if old.modified_nanos.is_some_and(|stored| stored != modified_nanos(&found) && !is_rounded) {
                 unexpected = Some(old.file);
             }
         }
@@ -113,6 +112,14 @@ impl Placement<'_> {
     }
 
     fn bring_directory(&mut self, path: &Path, entry: &Entry) -> io::Result<()> {
+        // Mostly only its time has changed, for which it need not be listed.
+        let old = self.loaded.difference.previous.get(&entry.file);
+        if old.is_some_and(|old| old.kind == entry.kind && old.names == entry.names)
+            && self.witness.as_ref().is_some_and(|witness| witness.namespace.node(entry.file).is_some())
+        {
+            self.undescribed.insert(path.to_owned(), entry.file);
+            return Ok(());
+        }
         entry.names.iter().for_each(|name| self.open_parent(path, name));
         let staged = self.staging.path(entry.file);
         if staged.is_dir() && !self.scope.is_reserved(path) {
@@ -122,10 +129,10 @@ impl Placement<'_> {
         self.place(path, entry)
     }
 
+    /// Precedes a change of a name. That sets the directory's time, even if the stored one stays.
     fn open_parent(&mut self, path: &Path, name: &Name) {
-        if path.parent().and_then(|parent| self.open_up(parent)).is_some() {
-            self.undescribed.extend(self.loaded.names.path(name.parent).map(|latest| (latest, name.parent)));
-        }
+        path.parent().and_then(|parent| self.open_up(parent));
+        self.undescribed.extend(self.loaded.names.path(name.parent).map(|latest| (latest, name.parent)));
     }
 }
 
@@ -146,7 +153,8 @@ fn former_name(loaded: &Loaded, file: u64) -> Option<Name> {
     entry.names.into_iter().next()
 }
 
-/// Whether a changed entry keeps its inode. A symbolic link is always made again.
+/// Whether a changed entry keeps its inode. A symbolic link or a FIFO is always made again.
 fn stays(loaded: &Loaded, old: &Entry) -> bool {
-    old.kind() != Kind::Link && loaded.tree.entries().get(&old.file).is_some_and(|new| new.kind == old.kind)
+    matches!(old.kind(), Kind::File | Kind::Directory)
+        && loaded.tree.entries().get(&old.file).is_some_and(|new| new.kind == old.kind)
 }

@@ -3,6 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use outrigger_capture::read_attributes;
+use rustix::fs::{CWD, Mode, XattrFlags, mkfifoat, removexattr, setxattr};
+
 use super::*;
 use crate::{Adoption, Store};
 
@@ -87,4 +90,44 @@ async fn a_rough_copy_is_never_given_back_or_finished_afterwards() {
     assert!(
         adoption(&keyspace, &old, &scratch).copy(true).await.unwrap_err().to_string().contains("going back")
     );
+}
+
+#[tokio::test]
+async fn attributes_fifos_set_id_bits_and_times_go_there_and_back() {
+    let (keyspace, top) = (InMemory::default(), tempfile::tempdir().unwrap());
+    let [old, scratch, new] = directories(top.path());
+    let properties = |root: &Path| -> Vec<_> {
+        let of = |path: PathBuf| {
+            let found = path.symlink_metadata().unwrap();
+            (found.mode(), found.modified().unwrap(), read_attributes(&path, false).unwrap())
+        };
+        paths(root).into_iter().map(of).collect()
+    };
+    let make = |directory: PathBuf| {
+        fs::create_dir(&directory).and_then(|()| fs::write(directory.join("tool"), "x")).unwrap();
+        setxattr(directory.join("tool"), "user.etag", b"1", XattrFlags::empty()).unwrap();
+        fs::set_permissions(directory.join("tool"), Permissions::from_mode(0o4555)).unwrap();
+        mkfifoat(CWD, directory.join("control"), Mode::RWXU).unwrap();
+        symlink("tool", directory.join("link")).unwrap();
+        setxattr(&directory, "user.kind", b"bucket", XattrFlags::empty()).unwrap();
+        File::open(directory).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    };
+    make(old.join("before"));
+    fs::set_permissions(&old, Permissions::from_mode(0o700)).unwrap();
+    fs::set_permissions(&new, Permissions::from_mode(0o777)).unwrap();
+    adoption(&keyspace, &old, &scratch).copy(false).await.unwrap();
+    // Neither the file's size nor its time shows this change.
+    setxattr(old.join("before"), "user.kind", b"folder", XattrFlags::empty()).unwrap();
+    adoption(&keyspace, &old, &scratch).copy(true).await.unwrap();
+    let mut files = candidate(&new, &keyspace);
+    let mut replicator = lead(&mut files).await;
+    assert_eq!(properties(&new), properties(&old));
+
+    make(new.join("after"));
+    removexattr(new.join("before"), "user.kind").unwrap();
+    replicator.store_changes(false).await.unwrap();
+    adoption(&keyspace, &old, &scratch).give_back(|_| {}, |_| {}).await.unwrap();
+    assert_eq!((properties(&old), paths(&old).len()), (properties(&new), 8));
+    // The mode of an emptyDir must not open up the old volume.
+    assert_eq!(old.metadata().unwrap().mode() & 0o777, 0o700);
 }
