@@ -56,6 +56,7 @@ pub(crate) fn pod_template(spec: Value) -> Result<Value> {
         gate_rules: &[],
         files_owner: "",
         hostname: "",
+        clears_scratch: false,
         server_ca: None,
         settings: &settings,
     });

@@ -41,6 +41,7 @@ pub(super) fn problems(spec: &RaftClusterSpec, wanted: &Wanted, others: &[&Objec
         gate_rules: &[],
         files_owner: "",
         hostname: "",
+        clears_scratch: false,
         server_ca: wanted.tls.as_ref().map(|_| ""),
         settings: &settings,
     };

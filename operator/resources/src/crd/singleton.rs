@@ -93,6 +93,9 @@ pub struct SingletonStatus {
     /// The host name that the pods ask Kubernetes for. If it is empty or absent, each has its own name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
+    /// A pod loses what the program has left in `/tmp` and in its other emptyDirs once another pod has led. For pods that an earlier release has created, that begins with the next change of `spec.template`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clears_scratch: Option<bool>,
 }
 
 /// The state of the program.

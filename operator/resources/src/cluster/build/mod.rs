@@ -100,6 +100,8 @@ pub struct Blueprint<'a> {
     pub files_owner: &'a str,
     /// `status.singleton.hostname`. It is empty if each pod has its own name.
     pub hostname: &'a str,
+    /// `status.singleton.clearsScratch`.
+    pub clears_scratch: bool,
     /// The CA certificates that clients trust; `None` without `spec.tls`.
     pub server_ca: Option<&'a str>,
     /// What the operator was started with.

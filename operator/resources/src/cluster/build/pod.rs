@@ -110,6 +110,9 @@ pub(super) fn template(blueprint: Blueprint<'_>) -> Value {
         {
             prepend(container, "env", owner);
         }
+        if blueprint.clears_scratch {
+            singleton::name_scratch(&mut template, singleton);
+        }
         share_hostname(&mut template, singleton, blueprint.hostname);
         singleton::describe(&mut template, singleton, grace.unwrap_or(DEFAULT_GRACE_SECONDS));
     }

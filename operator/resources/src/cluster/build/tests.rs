@@ -78,6 +78,7 @@ fn changed(
         gate_rules: &[],
         files_owner: "",
         hostname: "",
+        clears_scratch: false,
         server_ca: None,
         settings: &settings,
     };

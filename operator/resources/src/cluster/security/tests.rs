@@ -99,6 +99,7 @@ impl World {
             gate_rules: &posture.gate_rules,
             files_owner: "",
             hostname: "",
+            clears_scratch: false,
             server_ca: None,
             settings: &self.settings,
         });

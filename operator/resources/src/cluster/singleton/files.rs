@@ -3,10 +3,10 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use outrigger_settings::files::{OWNER_VARIABLE, Report, owner_mark};
+use outrigger_settings::files::{OWNER_VARIABLE, Report, SCRATCH_VARIABLE, owner_mark};
 
 use super::{latency, nodes};
-use crate::cluster::build::has_files;
+use crate::cluster::build::{PROGRAM_VERSION_ANNOTATION, has_files};
 use crate::cluster::status::{Findings, Severity};
 use crate::crd::RaftCluster;
 use crate::crd::conditions::{Reason, Verdict};
@@ -32,6 +32,23 @@ pub fn owner(cluster: &RaftCluster, set: Option<&StatefulSet>) -> Option<String>
     let recorded = || cluster.status.as_ref()?.singleton.as_ref()?.files_owner.clone();
     let new = || Some(owner_mark(cluster.metadata.uid.as_ref()?, cluster.metadata.generation?));
     live.or_else(recorded).or_else(new)
+}
+
+/// Whether the pods name their scratch directories to the wrapper. That alone must restart no program, so it waits for a new `version`.
+#[must_use]
+pub fn clears_scratch(cluster: &RaftCluster, version: &str, set: Option<&StatefulSet>) -> Option<bool> {
+    cluster.spec.singleton.as_ref()?.files.as_ref()?;
+    let live = set.and_then(|set| {
+        let template = &set.spec.as_ref()?.template;
+        let wrapped = template.spec.as_ref()?.containers.iter().find(|container| has_files(container))?;
+        let running = template.metadata.as_ref()?.annotations.as_ref()?.get(PROGRAM_VERSION_ANNOTATION)?;
+        Some(running != version || wrapped.env.iter().flatten().any(|it| it.name == SCRATCH_VARIABLE))
+    });
+    let recorded = || {
+        let status = cluster.status.as_ref()?.singleton.as_ref()?;
+        status.files_owner.as_ref().map(|_| status.clears_scratch == Some(true))
+    };
+    live.or_else(recorded).or(Some(true))
 }
 
 /// `report` is from the pod of `status`, and `None` if that has not responded.

@@ -173,6 +173,7 @@ fn blueprint<'a>(snapshot: &'a Snapshot<'_>, pool: PoolView<'a>, pods: u8) -> Bl
         gate_rules: &security.posture.gate_rules,
         files_owner: singleton.as_ref().and_then(|status| status.files_owner.as_deref()).unwrap_or_default(),
         hostname: singleton.as_ref().and_then(|status| status.hostname.as_deref()).unwrap_or_default(),
+        clears_scratch: singleton.as_ref().is_some_and(|status| status.clears_scratch == Some(true)),
         server_ca: security.tls.server_ca.as_deref(),
         settings: &request.tools.settings,
     }

@@ -72,6 +72,8 @@ pub(super) async fn observe(
     let set = objects.main.set.as_ref().filter(|set| is_ours(*set, &request.owner.uid, &request.wanted.name));
     status.files_owner = singleton::files::owner(request.live, set);
     status.hostname = hostname::choose(request.live, set);
+    let version = request.wanted.singleton.as_ref().map_or("", |wanted| &wanted.version);
+    status.clears_scratch = singleton::files::clears_scratch(request.live, version, set);
     Some(status)
 }
 

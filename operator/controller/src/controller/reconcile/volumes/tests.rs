@@ -57,6 +57,7 @@ fn running() -> FakeApi {
         gate_rules: &[],
         files_owner: "",
         hostname: "",
+        clears_scratch: false,
         server_ca: None,
         settings: &settings,
     })

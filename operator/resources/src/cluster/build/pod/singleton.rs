@@ -126,6 +126,19 @@ pub(super) fn wrap(template: &mut Value, singleton: &Singleton) {
     }
 }
 
+/// Tells the wrapper in which other directories a run can leave files.
+pub(super) fn name_scratch(template: &mut Value, singleton: &Singleton) {
+    if let Some(files) = singleton.files.as_ref().filter(|files| !files.scratch.is_empty())
+        && let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index))
+    {
+        prepend(
+            container,
+            "env",
+            json!({"name": SCRATCH_VARIABLE, "value": escape(&files.scratch.join(":"))}),
+        );
+    }
+}
+
 /// What precedes a command in the program's container, so that it runs only beside the program, and ends once its changes are stored.
 #[must_use]
 pub const fn guest_command() -> [&'static str; 5] {
@@ -153,13 +166,6 @@ fn wrap_container(container: &mut Value, singleton: &Singleton) {
     }
     if singleton.files.as_ref().is_some_and(|files| files.shares_volume) {
         prepend(container, "env", json!({"name": SHARED_VOLUME_VARIABLE, "value": "true"}));
-    }
-    if let Some(files) = singleton.files.as_ref().filter(|files| !files.scratch.is_empty()) {
-        prepend(
-            container,
-            "env",
-            json!({"name": SCRATCH_VARIABLE, "value": escape(&files.scratch.join(":"))}),
-        );
     }
     if let Some(seconds) = singleton.files.as_ref().and_then(|files| files.trial_seconds) {
         prepend(container, "env", json!({"name": TRIAL_VARIABLE, "value": seconds.to_string()}));

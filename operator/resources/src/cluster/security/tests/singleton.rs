@@ -1,7 +1,9 @@
 //! What a singleton's objects and choices depend on besides its spec.
 
 use super::*;
+use crate::cluster::build::PROGRAM_VERSION_ANNOTATION;
 use crate::cluster::hostname;
+use crate::cluster::singleton::files::clears_scratch;
 
 fn wiki(change: impl FnOnce(&mut Value)) -> Value {
     let program = json!({"name": "a", "command": ["a"], "ports": [{"containerPort": 8080}], "volumeMounts": mounts("v")});
@@ -145,4 +147,16 @@ fn the_host_name_changes_only_if_the_spec_names_another() {
     assert_eq!(chosen(&world).unwrap(), "new");
     world.edit(wiki(|spec| spec["singleton"]["files"] = Value::Null));
     assert_eq!(chosen(&world), None);
+}
+
+#[test]
+fn pods_without_scratch_directories_get_them_only_with_a_new_version() {
+    let mut world = World::new(wiki(|_| {}), AccessScope::Namespace);
+    let clears = |world: &World, version: &str| clears_scratch(&world.cluster, version, world.set.as_ref());
+    assert_eq!(clears(&world, "any"), Some(true));
+    world.apply();
+    let template = &world.set.as_ref().unwrap().spec.as_ref().unwrap().template;
+    let running =
+        &template.metadata.as_ref().unwrap().annotations.as_ref().unwrap()[PROGRAM_VERSION_ANNOTATION];
+    assert_eq!([clears(&world, running), clears(&world, "new")], [Some(false), Some(true)]);
 }
