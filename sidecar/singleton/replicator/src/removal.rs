@@ -15,7 +15,9 @@ impl<K: Keyspace> Store<K> {
     /// If the fence is lost, or the cluster keeps failing. The files are then stored as they were, or not at all.
     pub async fn remove(&mut self, fence: Fence) -> Result<(), FilesError> {
         let on_failure = &mut give_up_after(ATTEMPTS);
-        let head_revision = self.moment(0, on_failure).await?.head_revision();
+        // The head's value may be lost, and could then not be read.
+        let head = pb::RangeRequest { key: self.keys.head().into(), keys_only: true, ..Default::default() };
+        let head_revision = self.range(head, on_failure).await?.kvs.pop().map_or(0, |head| head.mod_revision);
         let writer = &mut Writer::new(self.keys.clone(), fence, head_revision);
         let all = Operation::Delete { key: self.keys.prefix().to_owned(), end: self.keys.end() };
         let committed = self.commit(writer, Transaction::beside_files(all), on_failure).await;
