@@ -271,8 +271,8 @@ pub(crate) const ALL: &[Scenario] = &[
     scenario!(
         singleton_rabbitmq,
         "singleton-rabbitmq",
-        150,
-        Shared,
+        370,
+        Alone("loads both cores"),
         "RabbitMQ from a StatefulSet keeps its confirmed messages through an adoption and a crash, and its pod's IP answers"
     ),
     scenario!(

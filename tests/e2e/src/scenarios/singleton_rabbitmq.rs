@@ -77,6 +77,18 @@ async fn keeps_messages(world: &World, client: Client<'_>, name: &str, env: Valu
     seen(&format!(
         "{name}: the standby has every confirmed message, also at its pod's IP, and its node's name resolves"
     ));
+    if name == "plain" {
+        cluster.patch(&json!({"singleton": {"hostname": ""}})).await?;
+        wait::until_ok("a standby that stays out of the election", CHANGE, async || {
+            let files = cluster.status().await?.singleton.and_then(|singleton| singleton.files);
+            let unfit = files.unwrap_or_default().unfit;
+            ensure!(unfit.iter().any(|it| it.message.contains("singleton.hostname")), "{unfit:?}");
+            Ok(())
+        })
+        .await?;
+        has_messages(client, name, MESSAGES).await?;
+        seen("a pod with another host name is refused with the remedy, and the broker goes on");
+    }
     Ok(())
 }
 
