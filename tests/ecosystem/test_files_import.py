@@ -16,8 +16,8 @@ import pytest
 from attributes import ACCESS_ACL, DEFAULT_ACL, acl, attributes, properties
 from election import needs_root
 from processes import PATIENCE_SECONDS, run
-from puppets import Client, puppet
-from servers import OUTRIGGER
+from puppets import Client, forge, puppet
+from servers import OUTRIGGER, b64
 from singleton_files import Hosts
 
 pytestmark = pytest.mark.gate
@@ -344,7 +344,7 @@ def test_every_state_of_a_running_database_is_accepted_and_left_as_it_is(hosts, 
 def test_the_files_of_an_unfinished_adoption_stay_blocked_until_an_import_succeeds(site):
     hosts = Hosts(site, puppet, "--ttl=60", size=1, member_flags=["--quota-bytes=32MiB"])
     key, large = "outrigger.dev/files/job/import", archive({"a": random.Random(1).randbytes(16 << 20)})
-    hosts.outrigger("put", key, "copying another-cluster/1")
+    forge(hosts.members[0], b64(key), b64("copying another-cluster/1"))
     # The other election's share of the quota makes this import fail after it has begun.
     hosts.outrigger("files", "import", "-", "--election=other", input=large)
     assert "other elections have" in store(hosts, large, code=1).error

@@ -44,7 +44,7 @@ impl Capture {
         result.map(|()| has_read)
     }
 
-    /// Returns whether the contents differ, or may. If the file cannot be read now, the next round does so.
+    /// Returns whether a regular file differs in more than its time, or may. If the file cannot be read now, the next round does so.
     pub(super) fn examine(&mut self, file: u64, doubt: Doubt) -> Result<bool, CaptureError> {
         let outcome = match self.find(file) {
             Ok(Some(found)) if found.metadata.is_file() => self.examine_file(file, &found, doubt),
@@ -128,13 +128,13 @@ impl Capture {
     fn examine_file(&mut self, file: u64, found: &Found, mut doubt: Doubt) -> Result<bool, CaptureError> {
         let Found { path, handle, metadata } = found;
         let size = metadata.len();
-        let (old, attributes) = self
-            .tree
-            .entries()
-            .get(&file)
-            .map(|old| ((old.size, old.modified_nanos), old.attributes))
-            .unzip();
-        let entry = Entry { size, ..self.entry(file, found, attributes.flatten())? };
+        let former = self.tree.entries().get(&file);
+        let old = former.as_ref().map(|it| (it.size, it.modified_nanos));
+        let entry =
+            Entry { size, ..self.entry(file, found, former.as_ref().and_then(|it| it.attributes.clone()))? };
+        // A suspect is read after the round has taken its events, so another status may be later than all else that was read.
+        let is_described =
+            former.is_none_or(|it| Entry { modified_nanos: entry.modified_nanos, ..it } != entry);
         if metadata.nlink() > entry.names.len() as u64 {
             let is_new = self.monitor.lock().watcher.watch_linked(inode_of(metadata), handle);
             if is_new.map_err(CaptureError::watch(path))? {
@@ -169,7 +169,7 @@ impl Capture {
             (Doubt::All(cause), _) => has_changed = self.compare_all(file, found, cause)?,
         }
         self.tree.set_entry(entry);
-        Ok(has_changed)
+        Ok(has_changed || is_described)
     }
 
     /// A writer outside the filter queues its event only after it has released the file. But it sets the file's times before it writes.
