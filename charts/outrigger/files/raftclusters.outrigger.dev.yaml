@@ -851,11 +851,21 @@ spec:
                         default: false
                         description: If true, the cluster waits for a snapshot from `kubectl outrigger upload`.
                         type: boolean
+                      users:
+                        description: Required if users or roles have changed since the restored point. `Latest` keeps those of the newest data in the store. `Restored` goes back to those of the point, with any password that was revoked since.
+                        enum:
+                        - Latest
+                        - Restored
+                        nullable: true
+                        type: string
                     type: object
                     x-kubernetes-validations:
                     - message: 'must have one of backup, from and upload: true'
                       reason: FieldValueInvalid
                       rule: '(has(self.backup) ? 1 : 0) + (has(self.from) ? 1 : 0) + (self.upload ? 1 : 0) == 1'
+                    - message: 'an uploaded file has its own users: remove users, and pass --users to `outrigger backup fetch`'
+                      reason: FieldValueInvalid
+                      rule: '!has(self.users) || !self.upload'
                 required:
                 - restoreFrom
                 type: object
@@ -1495,12 +1505,22 @@ spec:
                     description: Keeps the program's files across failovers, as a crash would have left them. It can be added or removed only during a hibernation.
                     nullable: true
                     properties:
+                      anyHostname:
+                        description: Lets the program run under another host name than in its last run, although a stored path has that name. Without it, such a pod stays out of the election, because a program that names its data after its host, as RabbitMQ does, would start empty.
+                        nullable: true
+                        type: boolean
+                      confirmIgnore:
+                        description: The patterns of `ignore` that may drop files which are stored already.
+                        items:
+                          type: string
+                        maxItems: 100
+                        type: array
                       gateOnly:
                         description: 'Runs the program without the system call filter, for runtimes that have none, such as gVisor and Linux before 5.8. Only responses through the gate wait, outgoing traffic does not, and changed files are compared in full. The leader Service must have a port, only TCP ports, and not `externalTrafficPolicy: Local`.'
                         nullable: true
                         type: boolean
                       ignore:
-                        description: Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A new pattern drops the stored files that it matches, and the status names them.
+                        description: Paths in the volume that are not stored, as the lines of a `.gitignore`, such as `cache/`, `*.log` or `!keep.log`. A pod stays out of the election while a new pattern matches stored files, unless `confirmIgnore` lists it too.
                         items:
                           type: string
                         maxItems: 100
@@ -1517,7 +1537,7 @@ spec:
                         nullable: true
                         type: boolean
                       volume:
-                        description: The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay.
+                        description: The name of an emptyDir that the container mounts. Before each run of the program, whatever differs from the stored files is changed or removed. Ignored files stay only while no other pod has led.
                         maxLength: 63
                         minLength: 1
                         type: string
@@ -1532,6 +1552,19 @@ spec:
                     required:
                     - volume
                     type: object
+                  hostname:
+                    description: The host name of all pods, so that the program has the same after a failover. If it is empty, each pod has its own name. With `files`, the default is the current one, which for a new cluster is `NAME-0`. Kubernetes ignores it before 1.35, unless the feature gate `HostnameOverride` is enabled.
+                    maxLength: 63
+                    nullable: true
+                    pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*)?$
+                    type: string
+                  perPodVolumes:
+                    description: Claim templates and hostPath volumes whose files the program can do without, such as a cache. Each pod has its own, so they do not follow a failover. The container may write to no other such volume.
+                    items:
+                      maxLength: 63
+                      type: string
+                    maxItems: 100
+                    type: array
                   progressDeadlineSeconds:
                     description: How long a new version may take to become ready before the previous one takes over again. Defaults to 60, plus what the startup probe allows and the readiness probe's initial delay.
                     format: int32
@@ -2613,6 +2646,13 @@ spec:
                     - Canceled
                     - Refused
                     type: string
+                  users:
+                    description: Whether the new cluster has the `Latest` users and roles, or the `Restored` ones. Absent if nobody has chosen.
+                    enum:
+                    - Latest
+                    - Restored
+                    nullable: true
+                    type: string
                 required:
                 - attempt
                 - clusterID
@@ -2732,6 +2772,10 @@ spec:
                 description: The program of `spec.singleton`.
                 nullable: true
                 properties:
+                  clearsScratch:
+                    description: A pod loses what the program has left in `/tmp` and in its other emptyDirs once another pod has led. For pods that an earlier release has created, that begins with the next change of `spec.template`.
+                    nullable: true
+                    type: boolean
                   files:
                     description: The files of `spec.singleton.files`.
                     nullable: true
@@ -2832,6 +2876,10 @@ spec:
                               description: A revision that has the files as they were before it started.
                               format: int64
                               type: integer
+                            unstored:
+                              description: None of its changes was stored, so the next version has started on those files.
+                              nullable: true
+                              type: boolean
                             version:
                               description: The version, as in the pods' annotation `outrigger.dev/program-version`.
                               type: string
@@ -2841,7 +2889,7 @@ spec:
                           type: object
                         type: array
                       warnings:
-                        description: A database outside the directory, stored files that a new `ignore` pattern has dropped, with a revision that has them, a change in a standby that was undone, and a quota that is too small.
+                        description: A database outside the directory, a change in a standby that was undone, and a quota that is too small.
                         items:
                           type: string
                         type: array
@@ -2860,6 +2908,70 @@ spec:
                       format: date-time
                       type: string
                     type: array
+                  hostname:
+                    description: The host name that the pods ask Kubernetes for. If it is empty or absent, each has its own name.
+                    nullable: true
+                    type: string
+                  inputs:
+                    description: The Secrets, ConfigMaps and images that the pods use, and the pods that have started with older ones.
+                    nullable: true
+                    properties:
+                      imageConflict:
+                        description: A tag for which pods that are not outdated have different images, and those pods.
+                        nullable: true
+                        type: string
+                      imageDigests:
+                        additionalProperties:
+                          items:
+                            type: string
+                          type: array
+                        description: The digests that the nodes have reported for each tag since they last agreed.
+                        type: object
+                      outdatedPods:
+                        description: The pods that have started before one of these changed.
+                        items:
+                          description: A pod that has started with an older Secret, ConfigMap or image than a new pod would get.
+                          properties:
+                            changed:
+                              description: What has changed, such as `Secret/wiki`, or an image's tag.
+                              items:
+                                type: string
+                              type: array
+                            message:
+                              description: What happens to it.
+                              type: string
+                            name:
+                              description: Its name.
+                              type: string
+                            since:
+                              description: When the operator noticed the first change.
+                              format: date-time
+                              type: string
+                            superseded:
+                              description: The program has run in a newer pod since then, so this one never takes over again.
+                              type: boolean
+                            token:
+                              description: The token of the run that it may finish.
+                              format: int64
+                              nullable: true
+                              type: integer
+                            uid:
+                              description: Its UID.
+                              type: string
+                          required:
+                          - changed
+                          - message
+                          - name
+                          - since
+                          - uid
+                          type: object
+                        type: array
+                      resourceVersions:
+                        additionalProperties:
+                          type: string
+                        description: The last known `resourceVersion` of each Secret and ConfigMap that the pods use. It is empty for one that was deleted.
+                        type: object
+                    type: object
                   leaseExpiresAt:
                     description: 'In the state `Unconfirmed`: when a standby starts, unless the pod renews its lease.'
                     format: date-time
