@@ -257,13 +257,6 @@ impl Capture {
         self.monitor.seal(self.namespace.node(ROOT).map(|root| root.inode), self.suspects.outlook())
     }
 
-    /// Makes the next cut store all files again, as a new generation.
-    pub fn restart(&mut self) {
-        self.tree.restart();
-        self.spool.clear();
-        self.doubt_all();
-    }
-
     /// Makes the next cuts compare every file, a little at a time.
     pub fn begin_audit(&mut self) {
         self.unaudited = self.tree.numbers();

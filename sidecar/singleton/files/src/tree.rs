@@ -191,7 +191,8 @@ impl Tree {
     }
 
     /// Forgets what is stored, so that the next cut begins a generation. The caller must stage all contents again.
-    pub fn restart(&mut self) {
+    #[cfg(test)]
+    pub(crate) fn restart(&mut self) {
         let old = std::mem::take(self);
         *self = Self { next_file: old.next_file, root: old.root, ..Self::after(old.head) };
         for entry in old.entries.values() {
