@@ -208,7 +208,7 @@ impl Notes<'_> {
             Ok(())
         })
         .await?;
-        self.follow("old-files", &[("-- tar c -C /old", "-- /busybox tar c -C /pb_data")]).await?;
+        self.follow("old-files", &[("-- tar c --xattrs -C /old", "-- /busybox tar c -C /pb_data")]).await?;
         self.shell("cp files.tar imported.tar").await?;
         kubectl.run(&["delete", "pod", "old-files", "--grace-period=1"]).await?;
         let pod = active_pod(&self.cluster).await?;
