@@ -14,3 +14,4 @@ pub mod output;
 #[cfg(test)]
 mod releases;
 pub mod users;
+pub mod velero;

@@ -8,7 +8,6 @@ mod measure;
 mod review;
 mod slot;
 mod source;
-pub mod velero;
 
 pub use self::exclusions::{ExclusionArgs, ExclusionConflict, missing_choice};
 pub use self::measure::measure;

@@ -6,11 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 
 use super::build::has_files;
 use crate::crd::RaftCluster;
-
-/// The pod's field. Kubernetes rejects it before 1.34, and drops it without the feature gate `HostnameOverride`, which is on from 1.35.
-pub const FIELD: &str = "hostnameOverride";
-/// On a pod: the value that the operator has given [`FIELD`], which may have been dropped, and which the typed objects lack.
-pub const ANNOTATION: &str = "outrigger.dev/hostname";
+use crate::crd::singleton::HOSTNAME_ANNOTATION;
 
 /// The value for `status.singleton.hostname`. It comes from the StatefulSet `set`, and from the status while that is recreated.
 #[must_use]
@@ -23,7 +19,7 @@ pub fn choose(cluster: &RaftCluster, set: Option<&StatefulSet>) -> Option<String
     let live =
         template.filter(|it| it.spec.iter().flat_map(|pod| &pod.containers).any(has_files)).map(|it| {
             let annotations = it.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-            annotations.and_then(|all| all.get(ANNOTATION)).cloned().unwrap_or_default()
+            annotations.and_then(|all| all.get(HOSTNAME_ANNOTATION)).cloned().unwrap_or_default()
         });
     let recorded = || {
         let status = cluster.status.as_ref()?.singleton.as_ref()?;

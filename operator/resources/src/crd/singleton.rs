@@ -11,6 +11,11 @@ use super::meta_schema::TimeSchema;
 use super::singleton_files::{FilesSpec, FilesStatus};
 use super::singleton_inputs::InputsStatus;
 
+/// The pod's field. Kubernetes rejects it before 1.34, and drops it without the feature gate `HostnameOverride`, which is on from 1.35.
+pub const HOSTNAME_FIELD: &str = "hostnameOverride";
+/// On a pod: the value that the operator has given [`HOSTNAME_FIELD`], which may have been dropped, and which the typed objects lack.
+pub const HOSTNAME_ANNOTATION: &str = "outrigger.dev/hostname";
+
 /// Runs a container's command in one pod at a time.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]

@@ -30,7 +30,6 @@ mod save;
 mod select;
 mod snapshot_file;
 mod stage;
-mod users;
 mod verify;
 
 use std::path::{Path, PathBuf};

@@ -7,7 +7,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use outrigger_backup::archive::Point;
 use outrigger_backup::encryption::MAGIC;
-use outrigger_backup::name::cluster_folder;
 use outrigger_core::snapshot::SavedState;
 use outrigger_etcd_file::{self as etcd_file, Found, Origin};
 use outrigger_settings::job::Saved;
@@ -18,7 +17,6 @@ use super::error::RestoreError;
 use super::files::{Files, file_error, sha256, unusable};
 use super::options::{RestorePoint, UserOptions};
 use super::replay::Replayed;
-use super::users::Provenance;
 use super::{hex, record, rfc3339};
 
 /// What the file must satisfy, and where it goes once it does.
@@ -82,15 +80,6 @@ impl<'a> Wanted<'a> {
         Self { point, sha256: None, quota_bytes: None, users: UserOptions::default(), to }
     }
 
-    pub(super) async fn file(self, files: &Files, key: &str) -> Result<Restored, RestoreError> {
-        if !self.point.is_end() {
-            return Err(RestoreError::Usage(
-                "--to-time, --to-revision and --before-command replay an archive: use --latest instead of --key".to_owned(),
-            ));
-        }
-        self.finish(files, self.download(files, key).await?, Provenance::Point(cluster_folder(key))).await
-    }
-
     pub(super) async fn download(self, files: &Files, key: &str) -> Result<Downloaded, RestoreError> {
         let mut draft = Draft::create(self.to)?;
         // A member would reject a file this large, so stop downloading.
@@ -150,25 +139,5 @@ impl<'a> Wanted<'a> {
         let found = etcd_file::read_just_saved(draft.path(), self.quota_bytes.unwrap_or(u64::MAX));
         let found = found.map_err(|problem| problem.of(&key))?;
         Ok(Downloaded { draft, restored: Restored { key, found, sha256, choice: None } })
-    }
-
-    /// The expected checksum is that of the stored file, so it is compared before the users are replaced.
-    pub(super) async fn finish(
-        self,
-        files: &Files,
-        file: Downloaded,
-        provenance: Provenance<'_>,
-    ) -> Result<Restored, RestoreError> {
-        let found = hex(&file.restored.sha256);
-        if let Some(expected) = self.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
-            return Err(RestoreError::OtherFile {
-                key: file.restored.key,
-                found,
-                expected: expected.to_owned(),
-            });
-        }
-        let Downloaded { draft, restored } = self.settle_users(files, file, provenance).await?;
-        let total = draft.written();
-        draft.finish(total).map(|_| restored)
     }
 }

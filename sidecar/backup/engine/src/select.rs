@@ -1,6 +1,7 @@
 //! Carries out a restore plan: tries its sources in order, and fails unless one reaches the target or the user accepts less.
 
 mod command;
+mod users;
 
 use outrigger_backup::StoreError;
 use outrigger_backup::archive::{Chain, Located, Point, Sightings, Target};
@@ -11,12 +12,12 @@ use outrigger_backup::plan::{End, Input, Plan, Refusal, Source, Step, check_not_
 use outrigger_backup::record::Position;
 use outrigger_text::error_chain;
 
+use self::users::Provenance;
 use super::error::RestoreError;
 use super::files::{Files, is_unusable, unusable};
 use super::options::RestorePoint;
 use super::replay::{Replayed, sightings};
 use super::restore::{Downloaded, Restored, Wanted};
-use super::users::Provenance;
 
 /// The data that a plan leads to.
 pub(super) struct Selected {

@@ -7,10 +7,10 @@ mod server;
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use outrigger_resources::backup::velero::RESTORE_LABEL;
 use outrigger_resources::cluster::build::{DATA_VOLUME, JOB_LABEL};
 use outrigger_resources::crd::backup::{BackupPhase, RaftBackupStatus};
 use outrigger_resources::crd::{Phase, RaftClusterStatus};
+use outrigger_resources::velero::RESTORE_LABEL;
 use outrigger_tests::wait;
 use serde_json::{Value, json};
 

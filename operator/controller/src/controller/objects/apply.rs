@@ -17,9 +17,10 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use outrigger_resources::cluster::build::{self, Budget, Children};
+use outrigger_resources::cluster::headless;
 use outrigger_resources::cluster::ids::{ClusterName, Pool};
 use outrigger_resources::cluster::validate::Wanted;
-use outrigger_resources::cluster::{headless, hostname};
+use outrigger_resources::crd::singleton::{HOSTNAME_ANNOTATION, HOSTNAME_FIELD};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -382,13 +383,13 @@ impl<'a> Applier<'a> {
 /// Removes the operator's host name from a StatefulSet if the API server does not know that field. Returns whether it has.
 fn drop_unknown_hostname(wanted: &mut Value, refusal: &str) -> bool {
     let annotations = wanted.pointer("/spec/template/metadata/annotations");
-    if annotations.is_none_or(|all| all.get(hostname::ANNOTATION).is_none())
-        || !refusal.contains(&format!(".{}: field not declared in schema", hostname::FIELD))
+    if annotations.is_none_or(|all| all.get(HOSTNAME_ANNOTATION).is_none())
+        || !refusal.contains(&format!(".{}: field not declared in schema", HOSTNAME_FIELD))
     {
         return false;
     }
     let pod = wanted.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut);
-    pod.and_then(|pod| pod.remove(hostname::FIELD)).is_some()
+    pod.and_then(|pod| pod.remove(HOSTNAME_FIELD)).is_some()
 }
 
 /// Whether an apply has changed nothing but what was noted about it.
@@ -450,15 +451,14 @@ mod tests {
             )
         };
         for (annotations, field, is_dropped) in [
-            (json!({hostname::ANNOTATION: "a-0"}), hostname::FIELD, true),
-            (json!({hostname::ANNOTATION: "a-0"}), "typo", false),
-            (json!({}), hostname::FIELD, false),
+            (json!({HOSTNAME_ANNOTATION: "a-0"}), HOSTNAME_FIELD, true),
+            (json!({HOSTNAME_ANNOTATION: "a-0"}), "typo", false),
+            (json!({}), HOSTNAME_FIELD, false),
         ] {
-            let template =
-                json!({"metadata": {"annotations": annotations}, "spec": {hostname::FIELD: "a-0"}});
+            let template = json!({"metadata": {"annotations": annotations}, "spec": {HOSTNAME_FIELD: "a-0"}});
             let mut set = json!({"spec": {"template": template}});
             assert_eq!(drop_unknown_hostname(&mut set, &unknown(field)), is_dropped, "{annotations} {field}");
-            assert_eq!(set["spec"]["template"]["spec"][hostname::FIELD].is_null(), is_dropped);
+            assert_eq!(set["spec"]["template"]["spec"][HOSTNAME_FIELD].is_null(), is_dropped);
         }
     }
 

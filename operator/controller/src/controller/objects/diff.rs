@@ -6,7 +6,7 @@
 //! Two cases are left to `apply`: a field that is no longer wanted goes unnoticed here, and a value that the API server writes in another
 //! form (`0.5` as `500m`) seems to differ.
 
-use outrigger_resources::cluster::hostname;
+use outrigger_resources::crd::singleton::HOSTNAME_FIELD;
 use serde_json::Value;
 
 /// The fields that select pods, to which no API server adds anything.
@@ -22,7 +22,7 @@ pub(crate) fn covers(live: &Value, wanted: &Value) -> bool {
                 Some(live) if SELECTORS.contains(&key.as_str()) => live == wanted,
                 Some(live) => covers(live, wanted),
                 // The live object was read into a type without that field. A change of it shows in the hash that `apply` records.
-                None => key == hostname::FIELD || is_empty(wanted),
+                None => key == HOSTNAME_FIELD || is_empty(wanted),
             })
         }
         (Value::Array(live), Value::Array(wanted)) => {

@@ -15,7 +15,7 @@ use kube::runtime::controller::{Action, Config, Controller};
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt as _};
 use outrigger_resources::backup::archive::BASE_LABEL;
-use outrigger_resources::backup::{Admission, admission, is_scheduled, slot, velero};
+use outrigger_resources::backup::{Admission, admission, is_scheduled, slot};
 use outrigger_resources::cluster::build::JOB_LABEL;
 use outrigger_resources::cluster::build::job::{add_site, addresses, recipients};
 use outrigger_resources::cluster::ids::PodId;
@@ -27,6 +27,7 @@ use outrigger_resources::crd::backup::{
 };
 use outrigger_resources::crd::conditions::{self, Reason, Verdict};
 use outrigger_resources::crd::events::EventReason;
+use outrigger_resources::velero;
 use outrigger_settings::job::{Command, Flag, Report, Variable, Verb, Verified};
 use outrigger_text::error_chain;
 

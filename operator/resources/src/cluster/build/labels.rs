@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::backup::velero;
 use crate::cluster::ids::{ClusterName, Pool};
 use crate::cluster::validate::Wanted;
 use crate::crd::AccessScope;
+use crate::velero;
 
 /// Which cluster an object belongs to.
 pub const CLUSTER_LABEL: &str = "outrigger.dev/cluster";

@@ -18,10 +18,10 @@ use super::{
     APP_PORT, Blueprint, CLIENT_PORT, CLIENT_PORT_NAME, HTTP_PORT, PEER_PORT, Settings, env, labels, mesh,
     peer_tls_name,
 };
-use crate::cluster::hostname;
 use crate::cluster::ids::ClusterName;
 use crate::cluster::placement::ZONE_LABEL;
 use crate::cluster::validate::Singleton;
+use crate::crd::singleton::{HOSTNAME_ANNOTATION, HOSTNAME_FIELD};
 
 /// The sidecar's container.
 pub const SIDECAR: &str = "outrigger-sidecar";
@@ -124,8 +124,8 @@ fn share_hostname(template: &mut Value, singleton: &Singleton, name: &str) {
     if name.is_empty() || singleton.template_sets_hostname {
         return;
     }
-    set(object(object(template, "metadata"), "annotations"), hostname::ANNOTATION, json!(name));
-    set(object(template, "spec"), hostname::FIELD, json!(name));
+    set(object(object(template, "metadata"), "annotations"), HOSTNAME_ANNOTATION, json!(name));
+    set(object(template, "spec"), HOSTNAME_FIELD, json!(name));
     if singleton.files.is_some()
         && let Some(container) = template.pointer_mut(&format!("/spec/containers/{}", singleton.index))
     {

@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::files::{self, Files};
 use super::ports::port_number;
 use super::{Invalid, volumes};
-use crate::cluster::hostname;
 use crate::crd::RaftCluster;
+use crate::crd::singleton::HOSTNAME_FIELD;
 
 /// What a new version gets to become ready, on top of what its probes state.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(60);
@@ -150,7 +150,7 @@ pub(super) fn read(cluster: &RaftCluster, election_timeout: Duration) -> Result<
     let deadline = singleton.progress_deadline_seconds.map(seconds);
     let files = files::read(cluster, found)?;
     let template_sets_hostname = spec.template.pointer("/spec/setHostnameAsFQDN") == Some(&Value::Bool(true))
-        || spec.template.get("spec").and_then(|pod| pod.get(hostname::FIELD)).is_some_and(Value::is_string);
+        || spec.template.get("spec").and_then(|pod| pod.get(HOSTNAME_FIELD)).is_some_and(Value::is_string);
     if template_sets_hostname && singleton.hostname.as_ref().is_some_and(|name| !name.is_empty()) {
         return Err(Invalid::Hostname);
     }

@@ -2,8 +2,8 @@
 
 use super::singleton::{cluster, spec};
 use super::*;
-use crate::cluster::hostname::{ANNOTATION, FIELD};
 use crate::cluster::validate::Invalid;
+use crate::crd::singleton::{HOSTNAME_ANNOTATION, HOSTNAME_FIELD};
 
 #[test]
 fn the_programs_pods_share_a_host_name_unless_their_template_decides_it() {
@@ -12,16 +12,19 @@ fn the_programs_pods_share_a_host_name_unless_their_template_decides_it() {
     let named = |spec: &Value| {
         rendered(spec.clone(), |blueprint| {
             blueprint.hostname = "queue-0";
-            assert!(arbiter_set(*blueprint)["spec"]["template"]["spec"][FIELD].is_null());
+            assert!(arbiter_set(*blueprint)["spec"]["template"]["spec"][HOSTNAME_FIELD].is_null());
         })
     };
     let children = named(&spec);
     assert_eq!(
-        [&pod(&children)["spec"][FIELD], &pod(&children)["metadata"]["annotations"][ANNOTATION]],
+        [
+            &pod(&children)["spec"][HOSTNAME_FIELD],
+            &pod(&children)["metadata"]["annotations"][HOSTNAME_ANNOTATION]
+        ],
         ["queue-0"; 2]
     );
     spec["template"]["spec"]["setHostnameAsFQDN"] = json!(true);
-    assert!(pod(&named(&spec))["spec"][FIELD].is_null());
+    assert!(pod(&named(&spec))["spec"][HOSTNAME_FIELD].is_null());
     spec["singleton"]["hostname"] = json!("queue-0");
     assert_eq!(validate(&cluster(spec)), Err(vec![Invalid::Hostname]));
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::cluster::build::PROGRAM_VERSION_ANNOTATION;
 use crate::cluster::hostname;
 use crate::cluster::singleton::files::clears_scratch;
+use crate::crd::singleton::HOSTNAME_ANNOTATION;
 
 fn wiki(change: impl FnOnce(&mut Value)) -> Value {
     let program = json!({"name": "a", "command": ["a"], "ports": [{"containerPort": 8080}], "volumeMounts": mounts("v")});
@@ -135,7 +136,7 @@ fn the_host_name_changes_only_if_the_spec_names_another() {
     assert_eq!(chosen(&world).unwrap(), "");
     let template = &mut world.set.as_mut().unwrap().spec.as_mut().unwrap().template;
     template.metadata.as_mut().unwrap().annotations =
-        Some([(hostname::ANNOTATION.into(), "old".into())].into());
+        Some([(HOSTNAME_ANNOTATION.into(), "old".into())].into());
     assert_eq!(chosen(&world).unwrap(), "old");
     world.set = None;
     for (recorded, expected) in [(Value::Null, ""), (json!("old"), "old")] {

@@ -9,6 +9,7 @@ mod running;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use outrigger_backup::name::cluster_folder;
 use outrigger_core::auth::Auth;
 use outrigger_core::types::{ClusterId, Index, MemberId, Term};
 use outrigger_etcd_file::{self as etcd_file, Origin, Verified};
@@ -16,18 +17,48 @@ use outrigger_etcd_file::{self as etcd_file, Origin, Verified};
 use self::changes::changes;
 pub(super) use self::latest::Provenance;
 use self::latest::{Latest, State};
-use super::draft::Draft;
-use super::error::RestoreError;
-use super::files::Files;
-use super::options::Users;
-use super::restore::{Downloaded, Restored, Wanted};
+use crate::draft::Draft;
+use crate::error::RestoreError;
+use crate::files::Files;
+use crate::hex;
+use crate::options::Users;
+use crate::restore::{Downloaded, Restored, Wanted};
 
 const CHOICES: &str = "to keep the latest users and roles, set --users=latest (restoreFrom.users: Latest); to go back to those of the \
     restored data, with any password that was revoked since, set --users=restored (restoreFrom.users: Restored)";
 
 impl Wanted<'_> {
+    pub(crate) async fn file(self, files: &Files, key: &str) -> Result<Restored, RestoreError> {
+        if !self.point.is_end() {
+            return Err(RestoreError::Usage(
+                "--to-time, --to-revision and --before-command replay an archive: use --latest instead of --key".to_owned(),
+            ));
+        }
+        self.finish(files, self.download(files, key).await?, Provenance::Point(cluster_folder(key))).await
+    }
+
+    /// The expected checksum is that of the stored file, so it is compared before the users are replaced.
+    pub(super) async fn finish(
+        self,
+        files: &Files,
+        file: Downloaded,
+        provenance: Provenance<'_>,
+    ) -> Result<Restored, RestoreError> {
+        let found = hex(&file.restored.sha256);
+        if let Some(expected) = self.sha256.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
+            return Err(RestoreError::OtherFile {
+                key: file.restored.key,
+                found,
+                expected: expected.to_owned(),
+            });
+        }
+        let Downloaded { draft, restored } = self.settle_users(files, file, provenance).await?;
+        let total = draft.written();
+        draft.finish(total).map(|_| restored)
+    }
+
     /// Gives the file the chosen users and roles.
-    pub(super) async fn settle_users(
+    async fn settle_users(
         self,
         files: &Files,
         file: Downloaded,

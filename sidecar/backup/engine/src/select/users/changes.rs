@@ -60,7 +60,7 @@ pub(super) mod tests {
         AuthRecord::User(StoredUser { credentials, password_revision: 1 })
     }
 
-    pub(in crate::users) fn with_password(password: &str) -> Auth {
+    pub(in crate::select::users) fn with_password(password: &str) -> Auth {
         load(true, 2, [root(password)])
     }
 
