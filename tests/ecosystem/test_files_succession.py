@@ -168,6 +168,18 @@ def test_a_new_version_that_fails_leaves_the_earlier_files_unless_it_has_sent_so
     assert [it["isUnstored"] for it in host.report()["upgrades"]] == [False, expected == "1", False]
 
 
+@pytest.mark.parametrize(("code", "stored"), [(3, ["1", "1"]), (0, ["1", "2"])])
+def test_a_version_stays_on_trial_when_it_is_restarted_unless_it_exits_with_success_again(start, code, stored):
+    hosts, host = start(SOCKET, "--program-version=1")
+    Client(hosts.leader()).do(write("old.index"))
+    update(hosts, host, f"sys.exit({code})", "--ignore=*.index", "--confirm-ignore=*.index")
+    for run, expected in enumerate(stored):
+        if run:
+            host.wrapper = host.site.start("again", host.wrapper.child.args)
+        assert host.wrapper.child.wait(PATIENCE_SECONDS) == code
+        assert (schema(hosts), (hosts.export() / "old.index").exists()) == (expected, expected == "1")
+
+
 @needs_root
 def test_a_query_to_the_name_server_does_not_end_the_trial(start, site):
     hosts, host = start(SOCKET, "--program-version=1")

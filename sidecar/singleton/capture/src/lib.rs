@@ -31,7 +31,7 @@ pub use directory::Directory;
 pub use error::{CaptureError, DirectoryError};
 pub use holders::held_files;
 pub use meter::Meter;
-pub use monitor::{Monitor, Relayed, Waiter};
+pub use monitor::{Monitor, Relayed, Trial, Waiter};
 pub use namespace::{Namespace, Node};
 pub use program::Descendants;
 pub use scope::{OWN, Scope};

@@ -24,6 +24,7 @@ use rustix::time::{ClockId, clock_gettime};
 pub(crate) use self::hold::Held;
 use self::hold::Mode;
 use self::survey::Written;
+pub use self::trial::Trial;
 use self::unseen::Unseen;
 use self::writes::Writes;
 use crate::contents::inode_of;
@@ -65,8 +66,7 @@ pub(crate) struct State {
     /// The directory that the latest cut has read.
     root: Option<Inode>,
     mode: Mode,
-    /// See [`trial`].
-    is_on_trial: bool,
+    trial: Option<Trial>,
     writes: Writes,
     /// Written files that are not on a lasting disk. Any change of a name empties it, and so does each survey.
     not_lasting: HashSet<Inode>,
@@ -102,7 +102,7 @@ impl Monitor {
             ledger: Ledger::default(),
             root: None,
             mode: Mode::Open,
-            is_on_trial: false,
+            trial: None,
             writes: Writes::default(),
             not_lasting: HashSet::new(),
             held: Vec::new(),
@@ -157,7 +157,7 @@ impl Monitor {
     pub fn after_store(&self, waiter: Waiter) {
         let mut state = self.lock();
         let evidence = self.evidence(&mut state);
-        state.is_on_trial = false;
+        state.trial = None;
         let verdict = state.ledger.submit((Instant::now(), waiter), evidence, lease_clock());
         let is_gathered = state.is_gathered();
         drop(state);

@@ -27,7 +27,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Brings the witness's directory to a verified state. The files that differ go to `aside`, if that is given.
+    /// Brings the witness's directory to a verified state. Its earlier files go to `aside`, if that is given.
     ///
     /// # Errors
     /// If the disk fails, another volume hides stored data, or the directory is not as the witness knew it.

@@ -16,7 +16,6 @@ use crate::keyspace::Keyspace;
 use crate::run::Run;
 use crate::status::Status;
 use crate::store::Store;
-use crate::succession::Succession;
 
 /// What is stored, and how.
 #[derive(Clone, Debug)]
@@ -53,12 +52,23 @@ pub struct Options {
     pub waits_for_import: bool,
     /// See [`Store::owner`].
     pub owner: Option<String>,
-    /// The first run after another version's is [on trial](Monitor::begin_trial), and the revision before it is recorded.
+    /// A new version is [on trial](Monitor::begin_trial), and the revision before its first run is recorded.
     pub program_version: Option<String>,
     /// For how long such a run must stay up after it has passed its probes.
     pub trial: Duration,
     /// Writes a line of the wrapper's log.
     pub log: fn(&str),
+}
+
+/// What a candidate has found out since its own last run.
+#[derive(Debug, Default)]
+pub(crate) struct Succession {
+    /// The directory has no ignored file of an earlier run.
+    pub(crate) is_cleared: bool,
+    /// The name of the latest leader that has recorded no host. A candidate has its host's name by default.
+    pub(crate) leader: Option<String>,
+    /// Why the program must not run here.
+    pub(crate) objection: Option<String>,
 }
 
 /// What all runs of a wrapper share.

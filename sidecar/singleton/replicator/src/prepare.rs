@@ -31,6 +31,8 @@ pub(crate) struct Prepared {
     pub(crate) head_revision: i64,
     /// The stored paths that `ignore` excludes now.
     pub(crate) dropped: Vec<PathBuf>,
+    /// No run has had these files yet.
+    pub(crate) is_imported: bool,
 }
 
 impl<K: Keyspace> Files<K> {
@@ -161,6 +163,7 @@ impl<K: Keyspace> Files<K> {
         mirror.prepare_run()?;
         Ok(Some(Prepared {
             dropped: mirror.ignored_paths(),
+            is_imported: last.is_some_and(|last| last.is_import),
             mirror,
             head_revision: follower.moment.head_revision(),
         }))

@@ -6,20 +6,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outrigger_capture::{Capture, CaptureError, Monitor};
+use outrigger_capture::{Capture, CaptureError, Monitor, Trial};
 use outrigger_files::{Cut, Fence, Head, Known, Operation, Position, Provenance, Taken, Transaction, Writer};
 use outrigger_mirror::Mirror;
 use outrigger_settings::files::Upgrade;
 use tokio::time::{sleep, timeout};
 
-use crate::candidate::Files;
+use crate::candidate::{Files, Succession};
 use crate::error::{Failure, FilesError};
 use crate::keyspace::Keyspace;
 use crate::last_run::LastRun;
 use crate::prepare::Prepared;
 use crate::status::{NAMED_FILES, Status};
 use crate::store::Store;
-use crate::succession::Succession;
 use crate::unix_time;
 
 /// How soon a change is stored if no output waits for it.
@@ -60,7 +59,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         fence: Fence,
     ) -> Result<Self, FilesError> {
         let mut store = files.store.clone();
-        let Prepared { mut mirror, head_revision, dropped } =
+        let Prepared { mut mirror, head_revision, dropped, is_imported } =
             files.prepare(&mut store, kept, &monitor).await?;
         let (cluster, mut cleanup) = (mirror.provenance.cluster, std::mem::take(&mut mirror.cleanup));
         files.status.progressed();
@@ -83,15 +82,25 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         // This proves that nobody has written since the files were read.
         let revision = replicator.commit(Transaction::default()).await?;
         replicator.advance(&mut cleanup).await?;
-        let mut is_new_version = false;
+        // Without the filter, nothing tells whether the program has sent anything.
+        let may_try = !files.options.is_gate_only
+            && !replicator.capture.tree.is_new()
+            && (dropped.is_empty() || !is_imported);
         if !dropped.is_empty() {
             files.status.note_dropped(&dropped, revision);
-            is_new_version = replicator.record_version(revision, head_revision, true).await?;
         }
-        replicator.store_changes(false).await?;
-        if dropped.is_empty() {
-            let revision = revision.max(replicator.writer.head_revision());
-            is_new_version = replicator.record_version(revision, head_revision, false).await?;
+        // A version is recorded only once there are files.
+        if replicator.capture.tree.is_new() && dropped.is_empty() {
+            replicator.store_changes(false).await?;
+        }
+        let revision = revision.max(replicator.writer.head_revision());
+        let trial = replicator
+            .record_version(revision, head_revision, !dropped.is_empty())
+            .await?
+            .filter(|_| may_try);
+        // What a new version's patterns drop is among its changes.
+        if trial.is_none() {
+            replicator.store_changes(false).await?;
         }
         let run = LastRun {
             token: replicator.fence.token,
@@ -100,9 +109,8 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
         };
         replicator.commit(replicator.store.recording(&run)).await?;
         *files.succession.lock() = Succession::default();
-        // Without the filter, nothing tells whether the program has sent anything.
-        if is_new_version && !files.options.is_gate_only {
-            replicator.monitor.begin_trial();
+        if let Some(trial) = trial {
+            replicator.monitor.begin_trial(trial);
         }
         let Head { count, bytes, .. } = *replicator.capture.tree.head();
         (files.options.log)(&format!(
@@ -144,7 +152,7 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
 
     /// Stores nothing while the run is on trial, but notices an import.
     async fn await_trial(&mut self) -> Result<(), FilesError> {
-        while self.monitor.is_on_trial() {
+        while self.monitor.trial().is_some() {
             if timeout(CHECK_INTERVAL, self.files.wanted.notified()).await.is_err() {
                 self.files.check_disk();
                 self.check_fence().await?;
@@ -263,28 +271,30 @@ impl<'a, K: Keyspace> Replicator<'a, K> {
     /// A new version may migrate the schema and then fail, so the revision before its first run is recorded before it starts. So is the
     /// last one that has files which are about to be dropped. `changed_at` is the head's revision from before this run.
     ///
-    /// Returns whether the previous run had another version.
+    /// Returns a trial if this version has followed another one, and none of its changes is stored yet.
     async fn record_version(
         &mut self,
         revision: i64,
         changed_at: i64,
         drops_files: bool,
-    ) -> Result<bool, FilesError> {
-        let Some(version) = self.files.options.program_version.clone() else { return Ok(false) };
+    ) -> Result<Option<Trial>, FilesError> {
+        let Some(version) = self.files.options.program_version.clone() else { return Ok(None) };
         let key = self.store.keys.versions();
         let recorded =
             self.store.get(key.clone(), &mut report_to(&self.files.status)).await?.unwrap_or_default();
         let mut upgrades: Vec<Upgrade> = serde_json::from_slice(&recorded.value).unwrap_or_default();
+        let is_unstored = upgrades.last().is_some_and(|last| changed_at <= last.revision);
+        let is_repeated = is_unstored && upgrades.iter().rev().nth(1).is_some_and(|it| it.version != version);
         let previous = upgrades.last_mut().filter(|last| last.version != version);
-        let is_new = previous.map(|it| it.is_unstored = changed_at <= it.revision).is_some();
-        if drops_files || is_new || upgrades.is_empty() {
+        let is_new = previous.map(|it| it.is_unstored = is_unstored).is_some();
+        if (drops_files && !is_unstored) || is_new || upgrades.is_empty() {
             upgrades.push(Upgrade { version, revision, is_unstored: false });
             upgrades.drain(..upgrades.len().saturating_sub(MAX_UPGRADES));
             let value = serde_json::to_vec(&upgrades).unwrap_or_default();
             self.commit(Transaction::beside_files(Operation::Put { key, value })).await?;
         }
         self.files.status.update(|report| report.upgrades = upgrades);
-        Ok(is_new)
+        Ok(if is_new { Some(Trial::First) } else { is_repeated.then_some(Trial::Repeated) })
     }
 
     fn report_head(&self) {

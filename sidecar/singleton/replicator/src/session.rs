@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outrigger_capture::{Descendants, Monitor, Relayed};
+use outrigger_capture::{Descendants, Monitor, Relayed, Trial};
 use outrigger_files::Fence;
 use outrigger_gate::Barrier;
 use outrigger_seccomp::Handover;
@@ -99,15 +99,22 @@ impl Session {
         self.barrier.monitor.lead_until(deadline);
     }
 
-    /// Whether this is the first run of a new version, and none of its changes may be stored yet.
+    /// Whether this is a new version, none of whose changes may be stored yet.
     #[must_use]
     pub fn is_on_trial(&self) -> bool {
-        self.barrier.monitor.is_on_trial()
+        self.barrier.monitor.trial().is_some()
     }
 
     /// The program has shown that it works, so its changes are stored from now on.
     pub fn end_trial(&self) {
         self.barrier.monitor.end_trial();
+    }
+
+    /// The program has exited with code 0. If no other version has taken over since its last run, it may want to be restarted on its changes, so they are stored.
+    pub fn note_success(&self) {
+        if self.barrier.monitor.trial() == Some(Trial::Repeated) {
+            self.end_trial();
+        }
     }
 
     /// What the gate's responses wait for.

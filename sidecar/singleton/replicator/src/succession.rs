@@ -14,17 +14,6 @@ use crate::keyspace::Keyspace;
 use crate::last_run::LastRun;
 use crate::status::{NAMED_FILES, name_paths};
 
-/// What a candidate has found out since its own last run.
-#[derive(Debug, Default)]
-pub(crate) struct Succession {
-    /// The directory has no ignored file of an earlier run.
-    pub(crate) is_cleared: bool,
-    /// The name of the latest leader that has recorded no host. A candidate has its host's name by default.
-    pub(crate) leader: Option<String>,
-    /// Why the program must not run here.
-    pub(crate) objection: Option<String>,
-}
-
 impl<K: Keyspace> Files<K> {
     /// Removes the ignored and scratch files, unless the last run was here and has stored all its changes. The mirror is dropped if it is affected.
     pub(crate) fn clear_ignored(

@@ -128,6 +128,9 @@ impl<'a> Supervisor<'a> {
                 state.files_phase = Some(Phase::Stopping);
             });
             self.guests.dismiss_commands().await;
+            if end == End::Exit(0) && !self.state.borrow().is_stopping {
+                session.note_success();
+            }
             if self.store_last_changes(&session, clients, held).await {
                 files.note_finished(held.token);
             }

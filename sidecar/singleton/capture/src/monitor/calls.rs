@@ -147,7 +147,10 @@ impl Monitor {
                     return Verdict::Hold;
                 }
                 // A cut that waits for a rewrite must let it finish, and a trial has no cut.
-                if state.mode == Mode::Open && !state.is_on_trial && state.writes.unread_bytes >= HOLD_BYTES {
+                if state.mode == Mode::Open
+                    && state.trial.is_none()
+                    && state.writes.unread_bytes >= HOLD_BYTES
+                {
                     (self.wake)();
                     return Verdict::Hold;
                 }
@@ -194,7 +197,7 @@ impl Monitor {
         if state.mode == Mode::Closed {
             return Verdict::Hold;
         }
-        if state.sockets.passes(socket) || (state.is_on_trial && state.is_unobserved(send, fd, socket)) {
+        if state.sockets.passes(socket) || (state.trial.is_some() && state.is_unobserved(send, fd, socket)) {
             return CONTINUE;
         }
         // The lookup is not worth its time while nothing waits anyway.

@@ -17,26 +17,35 @@ use crate::sockets::{Diagnostics, Ends, canonical, tcp_ends, udp_ends};
 
 const DNS_PORT: u16 = 53;
 
+/// Which run of a new version is on trial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trial {
+    /// The previous run had another version.
+    First,
+    /// It had this one, and has stored nothing.
+    Repeated,
+}
+
 impl Monitor {
     /// Begins a trial. The program has not started, and no cut is under way.
-    pub fn begin_trial(&self) {
+    pub fn begin_trial(&self, trial: Trial) {
         let mut state = self.lock();
-        state.is_on_trial = true;
+        state.trial = Some(trial);
         // Every output now needs a cut, even if nothing has changed yet.
         state.ledger.begin_round();
     }
 
     /// Lets the changes be stored from now on.
     pub fn end_trial(&self) {
-        if std::mem::take(&mut self.lock().is_on_trial) {
+        if self.lock().trial.take().is_some() {
             (self.wake)();
         }
     }
 
-    /// Whether no change may be stored yet.
+    /// While there is one, no change may be stored.
     #[must_use]
-    pub fn is_on_trial(&self) -> bool {
-        self.lock().is_on_trial
+    pub fn trial(&self) -> Option<Trial> {
+        self.lock().trial
     }
 }
 

@@ -134,6 +134,8 @@ impl<'a> Placement<'a> {
         let staged = staged_path.symlink_metadata()?;
         let is_equal = |existing: &Metadata| match entry.kind() {
             _ if inode_of(existing) == inode_of(&staged) => true,
+            // A database's journal is useless without the database, so all files are set aside together.
+            _ if self.aside.is_some() => false,
             _ if self.staging.held.contains(&inode_of(existing)) || calls::is_foreign(existing) => false,
             // Links that are not stored must not tie it to another file.
             _ if existing.nlink() > 1 || entry.names.len() > 1 => false,
