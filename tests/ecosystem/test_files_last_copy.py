@@ -7,7 +7,17 @@ import tarfile
 
 import pytest
 from processes import ROOT, until
-from puppets import PREFIX, SOCKET, Client, another, blocked, forge, restart, stop, write
+from puppets import (
+    PREFIX,
+    SOCKET,
+    Client,
+    another,
+    blocked,
+    forge,
+    restart,
+    stop,
+    write,
+)
 from servers import b64
 
 RANDOM = "with open({!r}, 'wb') as file: file.write(os.urandom({} << 20))"
