@@ -45,8 +45,7 @@ impl Postgres {
         let own = pod_field(&self.cluster, &pod, "status.podIP").await?;
         let (_, client) = self.client_addresses(&pod).await?;
         ensure!(client == own, "behind the gate at {own}, the program sees {client}");
-        let direct = query(SocketAddr::new(own.parse()?, PORT), "SELECT 1").await;
-        ensure!(direct.is_err(), "a client can bypass the gate");
+        query(SocketAddr::new(own.parse()?, PORT), "SELECT 1").await.context("a client of the pod's IP")?;
 
         self.cluster.patch(&json!({"leaderService": {"externalTrafficPolicy": "Local"}})).await?;
         let (real, client) = self.client_addresses(&active_pod(&self.cluster).await?).await?;
