@@ -145,6 +145,7 @@ def test_replaced_files_leave_the_directory_for_any_disk_or_the_program_does_not
 ANSWER = "server = socket.create_server((sys.argv[2].split(':')[0], 8090)); client = server.accept()[0]; client.send(b'ok'); client.recv(1)\n"
 OWN = """a, b = socket.socketpair(); a.send(b'x'); own = socket.create_server((sys.argv[2].split(':')[0], 0))
 c = socket.create_connection(own.getsockname()); d = own.accept(); c.send(b'x'); socket.socket(socket.AF_NETLINK, socket.SOCK_RAW).send(bytes(16))
+e, f = socket.socketpair(type=socket.SOCK_DGRAM); e.send(b'x')
 """
 
 

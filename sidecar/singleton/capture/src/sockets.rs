@@ -154,6 +154,11 @@ impl Diagnostics {
 
     /// The other end of a Unix stream socket. A datagram socket could send to anybody.
     pub(crate) fn unix_peer(&self, socket: u64) -> Option<u64> {
+        self.any_unix_peer(socket).filter(|(_, is_stream)| *is_stream).map(|(peer, _)| peer)
+    }
+
+    /// The socket that a Unix socket is connected to, and whether it is a stream.
+    pub(crate) fn any_unix_peer(&self, socket: u64) -> Option<(u64, bool)> {
         let request = unix::UnixRequest {
             state_flags: unix::StateFlags::all(),
             inode: socket.try_into().ok()?,
@@ -163,7 +168,7 @@ impl Diagnostics {
         let SockDiagMessage::UnixResponse(response) = self.ask(SockDiagMessage::UnixRequest(request))? else {
             return None;
         };
-        response.peer().filter(|_| response.header.kind == SOCK_STREAM).map(u64::from)
+        response.peer().map(|peer| (peer.into(), response.header.kind == SOCK_STREAM))
     }
 
     /// The socket that the program has accepted for a connection.

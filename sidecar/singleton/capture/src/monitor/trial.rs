@@ -53,6 +53,7 @@ impl State {
     /// Whether it is proved that a send goes to the kernel, a name server, a probe, or the program itself.
     pub(super) fn is_unobserved(&mut self, send: &Notification, fd: i32, socket: u64) -> bool {
         let protocol = protocol_of(send.thread, fd);
+        let mut is_stream = true;
         let (ends, peer) = match protocol.trim_end_matches("v6") {
             "NETLINK" => return true,
             "UDP" => return is_dns(send, udp_ends().find(|(inode, _)| *inode == socket)),
@@ -62,7 +63,15 @@ impl State {
                 let other = |(_, [local, remote]): Ends| all.iter().find(|(_, it)| *it == [remote, local]);
                 (ends, ends.and_then(other).map(|(inode, _)| *inode))
             }
-            _ => (None, Diagnostics::new().unix_peer(socket)),
+            // A datagram goes to the connected socket only if the call names no other.
+            _ if !send.destinations().is_ok_and(|all| all.iter().all(Option::is_none)) => {
+                (None, Diagnostics::new().unix_peer(socket))
+            }
+            _ => {
+                let found = Diagnostics::new().any_unix_peer(socket);
+                is_stream = found.is_some_and(|(_, is_stream)| is_stream);
+                (None, found.map(|(peer, _)| peer))
+            }
         };
         // A connection ignores the address that a call names.
         if ends.is_some_and(|(_, [_, remote])| name_servers().contains(&remote)) {
@@ -72,7 +81,7 @@ impl State {
         let program = self.program.as_ref().and_then(|it| (it.descendants)(it.sources.first()?.helper).ok());
         let own = sockets_of(&program.unwrap_or_default());
         if own.contains(&socket) && own.contains(&peer) {
-            self.sockets.internal.insert(socket);
+            self.sockets.internal.extend(is_stream.then_some(socket));
             return true;
         }
         sockets_of(&Vec::from_iter(other_processes().filter(|process| is_probe(*process)))).contains(&peer)
